@@ -16,7 +16,8 @@ from relay.text.times import format_time
 
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END")
 _WARNING_S = 30 * 86_400
-# A short-lived certificate that is renewed on schedule must not cause a permanent warning.
+# Warn about expiry only in this last fraction of a certificate's lifetime. Otherwise, a short-lived certificate would
+# always cause a warning, even if it is renewed on schedule.
 _WARNING_FRACTION = 0.25
 
 

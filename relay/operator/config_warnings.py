@@ -31,7 +31,7 @@ def check_filtered_events(destination: Destination) -> Iterator[CheckResult]:
 
 
 def check_filtered_deletes(destination: Destination) -> Iterator[CheckResult]:
-    """Warns if a destination that mirrors rows has a filter, which leaves stale rows once they stop matching."""
+    """Warns if a destination mirrors a table and has a filter: a row that stops matching stays at the receiver."""
     if destination.filter is not None and any(template.may_delete for template in destination.requests):
         message = (
             f"destinations.{destination.name}.filter discards jobs, but {destination.name} sends DELETE requests, "

@@ -55,7 +55,7 @@ class DirectDeliveryResult:
 
 
 def synthetic_job(destination: str, topic: str, json_text: str, database: str = "") -> Job:
-    """Builds an in-memory job with a new idempotency key, as if on its first attempt from the database `database`."""
+    """Builds an in-memory job on its first attempt, with a new idempotency key. It appears to come from `database`."""
     return Job(
         id=0,
         destination=destination,

@@ -78,9 +78,9 @@ class BulkOperation:
         return [job.id async for jobs in self._pages(await self.pin(selection)) for job in jobs]
 
     def restrict_to_next_count(self) -> None:
-        """Makes later changes skip any job that the next dry run does not count, and report it as `left`.
+        """Restricts later changes to the jobs that the next dry run counts. Other jobs are reported as `left`.
 
-        A pinned time range is not enough: an old job can start to match, for example by failing for the first time.
+        An absolute time range is not enough: an old job can start to match, for example by failing for the first time.
         """
         self._counted_ids = IdSet()
 

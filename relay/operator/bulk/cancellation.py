@@ -24,7 +24,7 @@ class WaitingJobs(BulkOperation):
     """Cancels jobs that are pending, blocked or unrouted."""
 
     async def cancel(self, selection: Selection, **options: Unpack[BulkOptions]) -> Report:
-        """Cancels the selected jobs and advances their lanes in the same transaction. Running jobs are refused.
+        """Cancels the selected jobs, except running ones, and unblocks their entities' next jobs in one transaction.
 
         Jobs with an entity key are cancelled first, ordered by destination, entity key and id, followed by jobs without
         an entity key. A selection by tenant or of unrouted jobs is cancelled in id order.

@@ -1,5 +1,5 @@
 -- For each job in `ids`, counts the other jobs that wait in its lane (same destination and entity key), up to `cap`.
--- Returns rows only for jobs with an entity key and `holds_lane`.
+-- Returns rows only for jobs that are still in a lane: they have an entity key, and `holds_lane` is true.
 --
 -- For a running job, jobs with a lower id are counted too: a late commit or a redrive can add them to the lane.
 --

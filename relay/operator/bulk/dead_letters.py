@@ -109,7 +109,7 @@ class DeadLetters(BulkOperation):
         )
 
     async def discard(self, selection: Selection, **options: Unpack[BulkOptions]) -> Report:
-        """Discards dead letters and advances the lanes that they blocked, in the same transaction."""
+        """Discards dead letters, and unblocks the next jobs of their entities in the same transaction."""
         parameters = {"verb": "discard", "statuses": ["dead"], "actor": self._actor, "why": options.get("why")}
         change_batch = partial(discard_jobs, self._database, parameters)
         return await self._apply(
@@ -119,7 +119,7 @@ class DeadLetters(BulkOperation):
     async def _plan(self, pinned: Selection) -> list[Scan]:
         if pinned.discard_reason is None:
             return [await self._dead_scan(pinned)]
-        # Sorting by id keeps the jobs of each lane in order.
+        # Sorting by id keeps each entity's jobs in order.
         query = JobQuery(pinned, "discarded", sort="oldest", time_column="finished_at")
         return plan(query, await load_facts(self._database, query))
 
@@ -142,5 +142,5 @@ class DeadLetters(BulkOperation):
 
 
 def excludes_endpoints(selection: Selection) -> bool:
-    """Whether a dead letter selection skips endpoints. By default it does, because tenants handle their own."""
+    """Whether the selection omits the dead letters of endpoints. This is the default, because tenants handle those."""
     return not (selection.ids or selection.destination or selection.tenant or selection.discard_reason)

@@ -1,9 +1,9 @@
--- Returns the endpoints that have a due job waiting for a probe scheduled in the future. If `name` is not null, only
--- that endpoint is checked.
+-- Returns the failing endpoints that have a due job, but whose next probe (a request that tests for recovery) is not
+-- due yet. If `name` is not null, only that endpoint is checked.
 --
 -- locks   none.
--- index   endpoint_probe; job_due, the first row of each range. The lookup is written out because outbox_reader may not
---         call outbox.first_run_at.
+-- index   endpoint_probe; job_due, the first row per priority, for first attempts and for retries. That lookup is
+--         inlined because outbox_reader may not call outbox.first_run_at.
 -- order   name.
 SELECT e.name
   FROM outbox.endpoint e

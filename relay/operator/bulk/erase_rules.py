@@ -24,7 +24,7 @@ def filter_erasable(report: Report, jobs: Sequence[JobSummary], *, discard: bool
 
 
 def locked_responses_reason(deleted_jobs: int) -> str:
-    """Returns the message for error responses of deleted jobs that could not be cleared because of row locks."""
+    """Returns a message saying that row locks prevented clearing the stored error responses of deleted jobs."""
     return (
         f"the error responses of {pluralize(deleted_jobs, 'deleted job')} were not cleared and may contain the erased "
         "data: another session has locked them in outbox.attempt; try again after its transaction ends"

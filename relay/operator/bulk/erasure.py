@@ -88,7 +88,8 @@ class Erasure(BulkOperation):
         return not pinned.ids
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
-        # Without the optional index job_entity, the keys of finished jobs are not indexed, so this is a full scan.
+        # This can be a full table scan. Idempotency keys are never indexed, and the entity keys of finished jobs are
+        # indexed only by the optional index job_entity.
         query = JobQuery(pinned, sort="oldest")
         return plan(query, await load_facts(self._database, query))
 

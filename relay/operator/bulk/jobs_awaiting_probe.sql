@@ -1,4 +1,5 @@
--- Returns the jobs in `ids` that are due and are waiting only for their endpoint's next scheduled probe.
+-- Returns the jobs in `ids` that are due and are waiting only for their endpoint's next probe, a request that tests
+-- whether a failing endpoint has recovered.
 --
 -- locks   none.
 -- index   job_pkey; endpoint_pkey. IS TRUE keeps job_due out of the plan.

@@ -1,6 +1,6 @@
--- Makes the scheduled probes of the given endpoints due immediately, and writes audit log entries. This is the
--- operator's counterpart of endpoint_probe_now.sql, which serves tenants. Returns the endpoints that were skipped
--- because their row is locked.
+-- Makes the scheduled probes of the given endpoints due immediately, and writes audit log entries. A probe is a request
+-- that tests whether a failing endpoint has recovered. This statement is the operator's counterpart of
+-- endpoint_probe_now.sql, which serves tenants. Returns the endpoints that were skipped because their row is locked.
 --
 -- locks   the endpoint rows, SKIP LOCKED, because an application may hold such a lock for a long time. The transaction
 --         locks no job.

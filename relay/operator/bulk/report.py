@@ -78,7 +78,7 @@ def suggest_command(report: Report, job: JobSummary) -> str:
 
 
 def add_summary_reasons(report: Report) -> None:
-    """Adds one summary message to `report.reasons` for the overtaken jobs, and one for the skipped jobs."""
+    """Adds a message to `report.reasons` for the jobs refused to preserve ordering, and one for the skipped jobs."""
     if report.overtaken:
         whose, them = ("its entity", "it") if report.overtaken == 1 else ("their entities", "them")
         report.reasons.append(

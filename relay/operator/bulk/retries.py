@@ -19,12 +19,12 @@ from relay.operator.jobs.selection import Selection
 
 # The maximum number of endpoints that one transaction locks to reschedule their probes.
 _PROBE_BATCH_SIZE = 100
-# The maximum number of job_due index ranges that one run of retry_ranges.sql returns.
+# The page size of retry_ranges.sql, which lists the destinations and priorities that have pending jobs.
 _RANGE_BATCH_SIZE = 1_000
 
 
 class Retries(BulkOperation):
-    """Retries jobs immediately that are waiting for their own backoff or for their endpoint's next probe.
+    """Immediately retries jobs that are waiting for their own backoff or for their endpoint's next probe.
 
     A probe is a single request that tests whether a failing endpoint has recovered.
     """
@@ -95,7 +95,8 @@ class Retries(BulkOperation):
         [[(started_at,)], awaiting_probe] = await self._database.transact(
             ("now", {}), ("endpoints_awaiting_probe", {"name": pinned.one_destination})
         )
-        # Scan the due jobs that wait for a probe first. A later scan would also match the jobs just made due.
+        # First scan the jobs that are already due and wait only for their endpoint's probe. If this scan ran later, it
+        # would also match the jobs that this operation has just made due.
         scans: list[Scan] = []
         for (name,) in awaiting_probe:
             scans += status_scans(JobQuery(replace(pinned, destination=name), "pending", due="now"), facts)

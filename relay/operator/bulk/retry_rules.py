@@ -18,7 +18,7 @@ def filter_retryable(report: Report, jobs: Sequence[JobSummary]) -> list[JobSumm
 
 
 def report_locked_probe(report: Report, endpoint: str, jobs: int) -> None:
-    """Moves an endpoint's jobs from `changed` to `left`, because a row lock prevented rescheduling its probe."""
+    """Reports an endpoint's jobs as skipped (`left`), because a row lock prevented rescheduling its next probe."""
     report.changed -= jobs
     report.left += jobs
     report.destinations[endpoint] -= jobs

@@ -3,7 +3,8 @@
 -- job has a tenant and endpoints can receive its topic.
 --
 -- locks   none; route.sql checks again.
--- index   job_unrouted; job_due, at its end; destination_topics; topic_pkey, endpoint_slot and erasure_pkey.
+-- index   job_unrouted; job_due, for rows without a destination; destination_topics; topic_pkey, endpoint_slot and
+--         erasure_pkey.
 -- order   id.
 WITH skipped AS MATERIALIZED (
     -- Jobs whose INSERT fired no routing trigger. Only a dry run finds any, because a real run first converts them with

@@ -102,8 +102,8 @@ async def route(
     async def route_batch(batch: Sequence[_Unrouted], *, wait_for_locks: bool) -> list[tuple[int, list[str]]]:
         ids = [job.id for job in batch if not is_blocked(job)]
         async with database.transaction(wait_for_locks=wait_for_locks) as transaction:
-            # Check in every transaction: a backfill can start between two batches, and waits only for open
-            # transactions.
+            # Check for backfills in every transaction. A backfill can start between two batches, and it waits only for
+            # the transactions that are already open.
             backfills = [row.into(Backfill) for row in await transaction.fetch("backfills", {})]
             if names := [backfill.destination for backfill in backfills if not backfill.ended]:
                 raise RelayError(

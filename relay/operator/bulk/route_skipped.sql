@@ -5,7 +5,7 @@
 -- This statement fails if a job violates a constraint in job.sql. `relay check` reports such jobs.
 --
 -- locks   the jobs, SKIP LOCKED, because another replica may be running the same statement.
--- index   job_due, at its end; job_pkey.
+-- index   job_due, for rows without a destination; job_pkey.
 -- order   none. The caller repeats the statement until no such jobs remain, and only then routes them in id order.
 WITH skipped AS (
     UPDATE outbox.job j

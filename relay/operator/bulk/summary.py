@@ -38,7 +38,7 @@ class JobSummary:
 
     @property
     def overtaken(self) -> bool:
-        """Whether later jobs of its entity may already have been delivered."""
+        """Whether later jobs of the same entity may already have been delivered."""
         return self.entity_key is not None and not self.holds_lane
 
     @property

@@ -2,7 +2,7 @@
 -- yet marked as unrouted.
 --
 -- locks   none.
--- index   job_unrouted; job_due, at its end.
+-- index   job_unrouted; job_due, for rows without a destination.
 SELECT count(*)::integer
   FROM (SELECT FROM outbox.job j WHERE j.status = 'unrouted'
          UNION ALL

@@ -1,4 +1,4 @@
-"""The part of `relay check` that checks captured tables for problems that are not already reported as findings."""
+"""Checks captured tables for `relay check`. Omits the problems that `relay.operator.findings` already reports."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -33,7 +33,7 @@ async def check_captures(database: Database, destinations: Sequence[Destination]
         for problem in capture.problems
         if problem.kind not in _MIRROR_ONLY_PROBLEMS or find_mirrors(capture, subscribers)
     ]
-    # Errors and truncations are omitted, because `relay check` already reports them as findings.
+    # Errors and truncations are omitted, because `relay check` already gets them from `relay.operator.findings`.
     results = [
         CheckResult(_SUBJECT, problem.level, problem.sentence)
         for problem in problems

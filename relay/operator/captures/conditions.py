@@ -34,7 +34,7 @@ def mismatched_conditions(
     """Warns if `when` compares a path that the table's payloads never contain, or a value of the wrong type."""
     if destination.filter is not None:  # The filter may discard this table's events before `when` is evaluated.
         return
-    # With shape "row", a delete has an empty payload. Skip that case, which check_deleted_row_conditions reports.
+    # Skip deletes if the capture's shape is "row": their payload is empty, as check_deleted_row_conditions reports.
     topics = [f"{capture.topic}.{event}" for event in EVENTS if (capture.shape, event) != ("row", "deleted")]
     templates = [find_template(destination.requests, topic) for topic in topics if matches(destination.topics, topic)]
     for key, when in {template.topic: template.when for template in templates if template.when}.items():

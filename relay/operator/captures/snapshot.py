@@ -60,7 +60,7 @@ class Snapshot:
             if problem.kind == "replaced":
                 raise RelayError(problem.sentence)
             if problem.kind == "truncated":
-                # Replace the default advice, which is to run the snapshot that is already starting.
+                # The default advice is to run a snapshot. Replace that advice, because a snapshot is starting now.
                 remedy = (
                     "a snapshot deletes nothing, so the receiver's copy must have been emptied first. If it was, run "
                     f"`{dismiss_command(self._table.name)}` after the snapshot finishes"
@@ -101,7 +101,7 @@ class Snapshot:
                 )
 
     async def _wait_for_capacity(self, backlog: int) -> int:
-        """Waits until the backlog has room for a worthwhile batch. Returns the number of rows that fit."""
+        """Waits until a batch fits under each receiver's limit of `backlog` waiting jobs. Returns how many rows fit."""
         while True:
             began_s = time.monotonic()
             busiest = await self._busiest_receiver(backlog)
@@ -111,7 +111,7 @@ class Snapshot:
             self._report_progress(
                 "backlog", f"waiting while {busiest.receiver} has {waiting} to deliver; see `relay status`"
             )
-            # Counting is slow with many endpoints, so sleep at least twice as long as the count took.
+            # Counting the waiting jobs is slow with many endpoints, so sleep at least twice as long as the count took.
             await self._pause(max(_PAUSE_S, 2 * (time.monotonic() - began_s)))
 
     async def _busiest_receiver(self, backlog: int) -> Row:

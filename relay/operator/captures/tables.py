@@ -85,7 +85,7 @@ async def owned_table(
 ) -> AsyncIterator[Table]:
     """Connects and looks up a table in the user's search_path. Raises RelayError unless the user may capture it.
 
-    `warn` receives the database's warnings, for example that a new capture definition cuts off an existing subscriber.
+    `warn` receives the database's warnings, for example that a subscriber will no longer receive the table's changes.
     """
     async with connect(section, warn) as (database, user):
         with translate_user_errors():

@@ -26,7 +26,7 @@ from relay.text.times import exact_duration
 
 
 def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[Destination, ...]]:
-    """Returns the configuration's check results and its destinations, which are empty if they cannot be resolved."""
+    """Returns the check results and the configured destinations. Returns no destinations if resolving them fails."""
     destinations: tuple[Destination, ...] = ()
     try:
         settings = settings.load_auth_code(Sender().authenticators.load)

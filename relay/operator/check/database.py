@@ -169,7 +169,7 @@ async def _report_missing_privileges(
 
 
 async def _check_without_access(settings: Settings, error_message: str) -> AsyncIterator[CheckResult]:
-    """Runs the catalog checks for a user who was denied access, since the role to be granted may itself be missing."""
+    """Checks the system catalog after access was denied, because the role that the user needs may not even exist."""
     async with (
         Database(
             settings.database.current_dsn(), name="relay check", pool_size=1, prepared_statements=False

@@ -26,7 +26,7 @@ _SHARED_NAME_ADVICE = "if another service uses the same destination name, rename
 async def check_deployment(
     database: Database, settings: Settings, destinations: tuple[Destination, ...]
 ) -> list[CheckResult]:
-    """Compares the configuration with the registry and the running replicas, and reports all current findings."""
+    """Compares the configuration with the registered destinations and live replicas, and adds diagnosed problems."""
     registry = Destinations(database)
     registered = await registry.registered()
     unsupported = await registry.unsupported_settings_error(destinations)
@@ -122,9 +122,10 @@ def _check_unserved(
 ) -> Iterator[CheckResult]:
     """Reports registered destinations that no replica is configured for.
 
-    `served` is None if no replica is running or visiting the database. This check also runs before a deployment starts
-    its replicas, so it only warns if no replica is running, or if the running replicas lack a destination of this
-    configuration. A paused destination also gets only a warning, because its jobs are meant to wait.
+    `served` is None if no replica is connected to the database or checks it periodically. This check also runs before a
+    deployment starts its replicas, so two cases are only warnings: no replica is running, or the running replicas lack
+    a destination that this configuration has. A paused destination also gets only a warning, because its jobs are meant
+    to wait.
     """
     active = [each for each in registered if not each.retired]
     if served is None:

@@ -1,4 +1,4 @@
-"""Converts findings to `relay check` results."""
+"""Converts findings (diagnosed delivery problems) to `relay check` results."""
 
 from collections.abc import Iterator, Mapping, Sequence
 

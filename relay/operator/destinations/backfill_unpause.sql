@@ -1,5 +1,5 @@
--- Cancels the operator's pause that would take effect when a running backfill ends (see pause_set.sql), and writes an
--- audit log entry.
+-- Cancels an operator's deferred pause, and writes an audit log entry. While a backfill runs, an operator's pause is
+-- stored in the backfill's row and takes effect only when the backfill ends; see pause_set.sql.
 --
 -- locks   the backfill's row; waits for a backfill batch in progress.
 -- index   backfill_pkey.

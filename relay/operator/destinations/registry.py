@@ -194,8 +194,8 @@ class Destinations:
 
     async def _replicas_older_than(self, release: tuple[int, int]) -> list[str]:
         replicas, last, earlier = await self._database.transact(("replicas", {}), ("last_visit", {}), ("visitors", {}))
-        # Include replicas that only visit the database, even if others are connected: a visiting replica also starts
-        # delivering when it finds work.
+        # Include replicas that only check the database periodically, even if other replicas are connected. Such a
+        # replica also starts delivering when it finds work.
         versions = {row.seen_by: row.version for row in (*earlier, *last)}
         versions |= {row.name: row.version for row in replicas}
         return [printable(name) for name, version in versions.items() if _major_minor(version) < release]
@@ -326,7 +326,7 @@ class Destinations:
         return sleep_status(visits, replicas) is not None
 
     async def served_names(self) -> set[str] | None:
-        """Returns the destination names configured on live or visiting replicas, or None if there are no replicas."""
+        """Returns the destinations of the replicas that are connected or check periodically; None if there are none."""
         replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
         visited = {name for name in visit_intervals_s(visits) if is_visited(name, visits, replicas)}
         return visited.union(*(row.destinations for row in replicas)) if replicas or visits else None

@@ -4,7 +4,7 @@
 -- Does nothing while an older replica is running that would count the early try as an attempt.
 --
 -- locks   the job, SKIP LOCKED.
--- index   job_due, the first row of each range; job_pkey.
+-- index   job_due, the first row per priority, for first attempts and for retries; job_pkey.
 UPDATE outbox.job j
    SET run_at = least(j.run_at, greatest(now(), CASE WHEN j.failure_kind = 'unanswered' THEN j.not_before END)),
        planned_at = greatest(j.planned_at, j.run_at),

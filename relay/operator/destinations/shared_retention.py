@@ -1,4 +1,4 @@
-"""The warning in `relay sync` and `relay check` that retention also affects other services' destinations."""
+"""Builds the warning that retention settings also apply to other services' destinations in the same database."""
 
 from collections.abc import Collection
 

@@ -1,5 +1,6 @@
--- Returns the name and version of replicas that recently visited this sleeping database, but whose outbox.visit row has
--- since been overwritten by a replica of another version (see visit.sql).
+-- Returns the name and version of other replicas that recently ran a periodic check (a visit) of this sleeping
+-- database. outbox.visit has only one row, so visit.sql saves these values in its `findings` column when a replica of
+-- another version overwrites the row.
 --
 -- locks   none.
 -- index   visit_pkey: at most one row.

@@ -1,4 +1,4 @@
-"""Rules that derive findings about configured destinations and their jobs. Performs no I/O.
+"""Rules that derive findings (diagnosed problems) about configured destinations and their jobs. Performs no I/O.
 
 A *run* is one execution of `relay run --until-idle`, and a *visit* is a replica's brief check of a sleeping database. A
 *full count* is a periodic count of the whole backlog. While a circuit breaker is *sifting*, it is open but still lets
@@ -29,11 +29,12 @@ from relay.text.counts import format_topics, join_names, pluralize
 from relay.text.times import format_duration, format_time
 
 #: A due job counts as late after this long. Normally it starts within seconds, and a first retry succeeds just as
-#: quickly. For a sleeping database, the interval between visits is added.
+#: quickly. For a sleeping database, the interval between the replicas' periodic checks is added.
 LATE_S = 60.0
-#: How long a single job may keep failing or block its entity, while other jobs are delivered, before it is reported.
+#: A single job is reported after it has been failing or blocking its entity for this long, even if other jobs are being
+#: delivered.
 STUCK_S = 300.0
-#: The number of failures that indicates a problem: either of one job, or of several jobs with no delivery since.
+#: This many failures indicate a problem, if they all belong to one job or if no job has been delivered since.
 MIN_FAILURES = 3
 # While other jobs are being delivered, failures are reported if the last 5 minutes had at least 10 of them, and they
 # make up at least 25% of the attempts.
@@ -183,7 +184,7 @@ class _DestinationRules:
         return bool(has_affected_jobs) and (self._is_blocked() or (has_failed and self._is_failure_persistent()))
 
     def _is_blocked(self) -> bool:
-        """Whether a circuit breaker or Retry-After is blocking deliveries, even if another database's job caused it."""
+        """Whether a circuit breaker or Retry-After blocks deliveries. A job in another database may be the cause."""
         if (condition := self._destination.condition) is None:
             return False
         if condition.excused:
@@ -192,7 +193,8 @@ class _DestinationRules:
 
     def _has_waiting(self) -> bool:
         destination = self._destination
-        # A job counts as scheduled after a failure that uses no attempt, such as a failure to obtain a token.
+        # Some failures, such as failing to obtain a token, do not count as an attempt. The job then appears as
+        # scheduled instead of retrying, so include scheduled jobs unless the circuit breaker is closed.
         is_held = (
             destination.scheduled and destination.condition is not None and destination.condition.breaker != "closed"
         )
@@ -236,8 +238,8 @@ class _DestinationRules:
             f"`relay job retry --destination {self._quoted_name}{topic_option}`",
             self._destination.condition,
         )
-        # Also suggest `resume --now` for a sleeping database or between runs: no replica is connected then, so an open
-        # breaker or a Retry-After would not be visible.
+        # Also suggest `resume --now` for a sleeping database or between `--until-idle` runs: no replica is connected
+        # then, so an open breaker or a Retry-After would not be visible.
         if condition is not None and (condition.breaker != "closed" or condition.asleep):
             return f"`relay resume {self._quoted_name} --now` and {retry_command}"
         return retry_command
@@ -266,8 +268,9 @@ class _DestinationRules:
         failing_since, delivered_at = self._jobs.failing_since, self._topics.other_at
         if failing_since is None or not self._topics.topics or self._is_at_capacity():
             return False
-        # Also accept the latest delivery of any topic, including a failing one, but only within `LATE_S`. That limit is
-        # waived while the breaker is sifting, because few requests are sent then.
+        # Also accept the latest delivery of any topic, even a failing topic, if it is less than `LATE_S` old. An older
+        # delivery counts while the circuit breaker is open but allows first attempts, because few requests are sent
+        # then.
         last_at = self._registration.delivered_at if self._registration else None
         is_fresh = self._is_sifting() or self._facts.age_s(last_at) < LATE_S
         if last_at and is_fresh and delivered_after_failure(failing_since.timestamp(), last_at.timestamp()):
@@ -284,7 +287,8 @@ class _DestinationRules:
         )
         if self._awaits_first_retry():
             return False
-        # `relay run --until-idle` has just delivered the retry, but only its next heartbeat will clear the failure.
+        # `relay run --until-idle` may have just delivered the last failing job. The destination is then still marked as
+        # failing until that command's next heartbeat.
         has_recovered = destination.done_per_s > 0 and self._jobs.failing_id is None and self._facts.visit_s is not None
         return (
             not has_delivered
@@ -295,7 +299,7 @@ class _DestinationRules:
         )
 
     def _awaits_first_retry(self) -> bool:
-        """Whether only one or two jobs have failed, once each, and will be retried soon or by the next run."""
+        """Whether at most two jobs have failed, once each, and will be retried soon or in the next periodic run."""
         jobs = self._jobs
         if jobs.failing_attempts != 1 or jobs.failure is None or jobs.retry_at is None or self._topics.topics:
             return False
@@ -377,9 +381,9 @@ class _DestinationRules:
         return None
 
     def _advancing_lanes(self) -> list[tuple[int, float]]:
-        """Returns (job id, lateness in seconds) for lanes that are advancing.
+        """Returns (job id, lateness in seconds) for the entity queues (lanes) that are making progress.
 
-        Without a full count, the lanes are only a sample and may not include the worst one.
+        Without a count of the whole backlog, the lanes are only a sample and may not include the most delayed one.
         """
         if self._destination.outlook is not None and (count := self._facts.full_counts.get(self._destination.name)):
             is_waiting = self._destination.due + self._destination.running + self._destination.blocked > 1
@@ -393,8 +397,8 @@ class _DestinationRules:
             return _CAPACITY_ADVICE
         if condition is not None and condition.breaker != "closed":
             return f"{_AWAIT_RECEIVER} with `relay resume {self._quoted_name} --now`"
-        # The advice must assume `relay run --until-idle`, because the database records neither whether its visits come
-        # from that command nor the command's time limit.
+        # Replicas connect to this database only periodically. Assume that they use `relay run --until-idle`, because
+        # the database records neither the command nor its time limit.
         if self._facts.visit_s is not None and (total := self._limits().get("rate_per_s_total")):
             return (
                 f"raise {self._format_settings('rate_per_s_total')} if the receiver can handle more load; "
@@ -404,7 +408,8 @@ class _DestinationRules:
         return self._limit_remedy() or self._throughput_remedy()
 
     def _throughput_remedy(self) -> str:
-        # With a large backlog, `running` comes from the last full count, which may predate the receiver's recovery.
+        # With a large backlog, `running` comes from the last periodic backlog count, which may predate the receiver's
+        # recovery.
         is_sending = self._destination.running or self._destination.done_per_s
         if is_sending and self._destination.outlook is not None and self._destination.outlook.busy_entities:
             return _BUSY_ENTITY_ADVICE
@@ -447,7 +452,7 @@ class _DestinationRules:
         return suggest_remedy(error).replace("`deadline_s`", self._format_settings("deadline_s"))
 
     def _is_late(self) -> bool:
-        """Whether the oldest due job is late. Time before a redrive is excluded only if a full count is available."""
+        """Whether the oldest due job is late. If a backlog count is available, time before a redrive is excluded."""
         age_s, count = self._destination.oldest_due_age_s or 0.0, self._facts.full_counts.get(self._destination.name)
         if count is not None and count.free_s is not None:
             age_s = min(age_s, count.free_s + self._facts.age_s(self._status.counted_at))
@@ -460,7 +465,7 @@ class _DestinationRules:
     # Other findings, which are reported independently
 
     def _web_pages(self) -> Finding | None:
-        """Reports a receiver that has started returning web pages with a success status, unless it always did."""
+        """Reports a receiver that used to return normal responses, but now returns web pages with a success status."""
         registration = self._registration
         if (
             registration is None

@@ -36,9 +36,10 @@ from relay.rules.diagnosis.destination_condition import LastError
 from relay.rules.diagnosis.replica_findings import parse_findings
 from relay.text.messages import Advice
 
-#: The maximum number of retries per priority that are read to count their entities, shared among all destinations.
+#: Limits how many pending retries per priority are read to count the affected entities. The limit is divided among the
+#: destinations.
 RETRIES_CAP = 1_000
-#: How many audit log entries are searched for the sync that removed a topic from the catalog.
+#: How many audit log entries are searched to find when `relay sync` removed a topic from the endpoint topic catalog.
 OPERATIONS_CAP = 10_000
 
 
@@ -67,7 +68,7 @@ async def sample_job_hashes(database: Database) -> frozenset[int]:
 
 
 def precheck_statement(expected: ExpectedConfig) -> tuple[str, Parameters]:
-    """Returns a cheap statement for a sleeping database. If it returns false, `diagnose` would find nothing."""
+    """Returns a cheap precheck query for a sleeping database. A false result means `diagnose` would find nothing."""
     return "may_have_findings", {
         "topics": as_jsonb({name: list(topics) for name, topics in expected.topics.items()}),
         "endpoint_topics": list(expected.endpoint_topics),

@@ -1,4 +1,4 @@
-"""The input of the finding rules, in addition to `Status`. All timestamps come from the database clock."""
+"""The data, besides `Status`, from which problems are diagnosed. All timestamps come from the database clock."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -72,7 +72,8 @@ class ExpectedConfig:
 class Registration:
     """A destination's topics, pause and failure state, as stored in outbox.destination.
 
-    `wanted` lists the topics that running replicas are configured with, but last found missing from the registry.
+    `wanted` lists the topics that running replicas are configured with, but that were not registered when those
+    replicas last checked.
     """
 
     topics: Sequence[str]
@@ -91,9 +92,9 @@ class Registration:
 
 @dataclass(frozen=True, slots=True)
 class MissingTopic:
-    """A configured endpoint topic that the catalog does not route; see finding_catalog.sql.
+    """A topic that is configured for endpoints, but is not routed to them; see finding_catalog.sql.
 
-    `generation` is the catalog's registry generation.
+    `generation` is the `registry.generation` with which the endpoint topic catalog was last synced.
     """
 
     name: str
@@ -141,7 +142,7 @@ class RetryCount:
 
 @dataclass(frozen=True, slots=True)
 class FindingFacts:
-    """The input of the finding rules. The timer, visit, sample and unrouted fields come from finding_outbox.sql."""
+    """The data from which problems are diagnosed. Most of the scalar fields come from finding_outbox.sql."""
 
     now: datetime
     sampled_at: datetime | None
@@ -160,7 +161,8 @@ class FindingFacts:
     replica_findings: Mapping[str, Sequence[Finding]]
     #: Job counts by destination from the last full backlog count. Empty if no complete count is available.
     full_counts: Mapping[str, JobCounts]
-    #: Seconds between replica visits (or `--until-idle` runs), by destination. The key `ep.*` covers all endpoints.
+    #: Seconds between periodic checks of a sleeping database (or between `--until-idle` runs), by destination. The key
+    #: `ep.*` covers all endpoints.
     visited_every_s: Mapping[str, float] = field(default_factory=dict)
     visited_at: datetime | None = None
     visit_s: float | None = None

@@ -1,9 +1,10 @@
--- Returns the endpoint topics that replicas are configured with, but that the catalog does not route.
+-- Returns the endpoint topics that replicas are configured with, but that the endpoint topic catalog (outbox.topic)
+-- does not route to endpoints.
 --
 -- Connected replicas publish these topics in their heartbeats. A sleeping database has no heartbeats, so the caller
--- passes its own configured `topics`. `since` is the time at which a sync removed the topic, taken from the audit log
--- so that it survives replica restarts. If the newest `limit` audit log entries without a destination contain no such
--- removal, `since` is the time at which a replica first found the topic missing, or null.
+-- passes its own configured `topics`. `since` is the time at which `relay sync` removed the topic, taken from the audit
+-- log so that it survives replica restarts. If the newest `limit` audit log entries without a destination contain no
+-- such removal, `since` is the time at which a replica first found the topic missing, or null.
 --
 -- locks   none.
 -- index   topic_pkey; operation_destination, only if a topic is missing. outbox.replica is scanned.

@@ -2,13 +2,13 @@
 -- the newest dead letter, and the earliest lease expiry. Both jobs come with their last error. `dead_since` is the time
 -- at which the oldest dead letter died.
 --
--- `failing_ids`, `death_ids` and `lease_ids` contain, per destination, the job that the last full count
+-- `failing_ids`, `death_ids` and `lease_ids` contain, per destination, the job that the last count of the whole backlog
 -- (backlog_count.sql) selected, or null. That count may be a minute old, so these jobs are only candidates alongside
 -- the jobs sampled here. Dead letters are sampled from both ends of the destination's range in job_dead.
 --
--- The job with the most failures is chosen from all running jobs and from the 5 retries at either end of each job_due
--- range. That job has the longest backoff, so it is usually at the far end. Running jobs are read only if `running` is
--- true, because job_running keeps a dead tuple for every delivered job while vacuum is held back.
+-- The job with the most failures is chosen from all running jobs and from the 5 retries that are due first and last at
+-- each priority. That job has the longest backoff, so it is usually due last. Running jobs are read only if `running`
+-- is true, because job_running keeps a dead tuple for every delivered job while vacuum is held back.
 --
 -- Joining `kind` turns the condition on `attempts` into an equality, which the planner can match to the expression
 -- column of job_due.

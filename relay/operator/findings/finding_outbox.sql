@@ -1,8 +1,8 @@
--- Returns one row of outbox-wide facts for the finding rules.
+-- Returns one row of outbox-wide facts for the rules that diagnose problems.
 --
 -- `sampled_at` is the time of the last metrics sample, which approximates when a replica was last connected.
--- `visited_at` and `visit_s` are the time and interval of the last visit or `--until-idle` run. Both are null if a
--- replica has been connected since then.
+-- `visited_at` and `visit_s` are the time and interval of the last periodic check of a sleeping database, or of the
+-- last `--until-idle` run. Both are null if a replica has been connected since then.
 --
 -- locks   none.
 -- index   job_unrouted; the first entry of timer_due and of timer_failed.

@@ -1,8 +1,9 @@
--- Returns the facts that the finding rules need for each registered destination. Also returns a row, with only `name`
--- set, for each destination that live replicas are configured with but that is not registered.
+-- Returns the facts that are needed to diagnose problems with each registered destination. Also returns a row, with
+-- only `name` set, for each destination that live replicas are configured with but that is not registered.
 --
 -- `wanted` lists the topics that live replicas recently found missing from the registry. `plain_at` and `page_at` are
--- the times of the last success with a normal response and with a web page; see successes_write.sql.
+-- the times of the last successful request that got a normal response, and of the last one that got a web page; see
+-- successes_write.sql.
 --
 -- locks   none.
 -- index   last_delivery_pkey; last_success_pkey. The other tables are small: one row per destination or replica.

@@ -1,6 +1,7 @@
 -- For each of the `destinations` with at least `min_retries` pending retries, due or not, returns the topics of those
 -- retries (most frequent first) and the time of the last delivery with any other topic. Both values are based on
--- samples: 25 retries from either end of each job_due range, and the newest 1,000 jobs across all destinations.
+-- samples: the first and last 25 retries of each priority in job_due, and the newest 1,000 jobs across all
+-- destinations.
 --
 -- locks   none.
 -- index   job_due; job_pkey, backwards from its end.

@@ -11,7 +11,7 @@ def format_count(number: int, noun: str, plural: str = "", *, more: bool) -> str
 
 
 def describe_waiting(destination: DestinationStatus, *, scheduled: bool = False) -> str | None:
-    """Returns text such as `183 jobs waiting`, or None if no jobs wait. `scheduled` counts all unfinished jobs."""
+    """Returns text such as `183 jobs waiting`, or None if no jobs wait. `scheduled=True` includes scheduled jobs."""
     jobs = destination.unfinished if scheduled else destination.waiting
     more = destination.is_waiting_capped or (scheduled and destination.display_cap("later") is not None)
     return f"{format_count(jobs, 'job', more=more)} waiting" if jobs else None
@@ -24,7 +24,7 @@ def describe_total_waiting(status: Status) -> str | None:
         any(destination.is_waiting_capped for destination in status.destinations),
     )
     if endpoints := status.endpoints:
-        # Add endpoint jobs only from a full count (`outlook`), because the other count includes scheduled jobs.
+        # Take endpoint jobs only from `outlook`, because `endpoints.counts` also includes jobs scheduled for later.
         jobs += endpoints.outlook.waiting if endpoints.outlook else 0
         more = more or bool(endpoints.counts.waiting and not endpoints.outlook)
     return f"{format_count(jobs, 'job', more=more)} waiting" if jobs else None
@@ -36,10 +36,10 @@ def describe_failing(destination: DestinationStatus, status: Status, facts: Find
     if (count := facts.full_counts.get(destination.name)) and count.retrying + count.due_retries:
         lanes, behind, _ = map(int, count.held.get("backoff", (0, 0, 0)))
         if count.due == count.due_retries and not count.running:
-            behind = count.behind - count.stuck  # every lane starts with a retry, not a healthy job
+            behind = count.behind - count.stuck  # all due jobs are retries, so queued jobs wait for a retry
         jobs = count.retrying + count.due_retries + behind
-        # The total may be a lower bound: the full count does not distinguish jobs behind a due retry from jobs behind a
-        # healthy job.
+        # The total may be a lower bound: the backlog count does not show whether a queued job waits behind a due retry
+        # or behind a job that has not failed.
         more = count.behind - count.stuck > behind
     else:
         backoff_lanes = [

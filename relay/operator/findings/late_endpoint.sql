@@ -1,8 +1,9 @@
 -- Returns the `run_at` of one job that has been due for at least `late_s` seconds although its endpoint is active and
 -- healthy. Returns no row if there is no such job.
 --
--- A skip scan reads the first job of each job_due range until one qualifies, so a backlog at paused or failing
--- endpoints cannot hide that job. Callers run this statement only while no endpoint is receiving requests.
+-- A skip scan reads the first job of each job_due range (one endpoint and priority, first attempts or retries) until
+-- one qualifies, so a backlog at paused or failing endpoints cannot hide that job. Callers run this statement only
+-- while no endpoint is receiving requests.
 --
 -- locks   none.
 -- index   job_due, one lookup per range; endpoint_pkey.

@@ -1,5 +1,5 @@
--- Cheap precheck of whether a sleeping database may have any finding. If not, the visiting replica skips the more
--- expensive statements of `relay status`.
+-- Cheap precheck of whether a sleeping database may have any problem to report. If not, the replica that periodically
+-- checks the database skips the more expensive statements of `relay status`.
 --
 -- `topics` maps each configured destination to its topics, and `endpoint_topics` lists the configured endpoint topics.
 -- `sends_deletes` is true if any destination sends DELETE requests. The other parameters are the minimum thresholds of

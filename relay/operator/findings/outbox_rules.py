@@ -35,11 +35,11 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
 
 
 def vacuum_finding(holder: VacuumHolder | None, aged: Finding | None) -> Finding | None:
-    """Returns the vacuum finding, if any: either that `holder` is blocking vacuum, or the table finding `aged`.
+    """Reports that `holder` is blocking vacuum, or else returns `aged`, the table's need for VACUUM or REINDEX.
 
     A session that holds back vacuum, such as a backup, is not reported while the table is still healthy.
     """
-    # Report the holder first, because neither VACUUM nor REINDEX helps while it holds back the xmin horizon.
+    # Report what blocks vacuum first, because neither VACUUM nor REINDEX helps while the xmin horizon is held back.
     if holder is not None and (aged or holder.dead_rows >= table_rules.MIN_DEAD_ROWS):
         return make_finding("vacuum_held_back", "vacuum", holder.cause, holder.remedy)
     return aged

@@ -1,5 +1,5 @@
--- Returns the findings that replicas report about themselves. They come from the heartbeat of a connected replica, and
--- from the last visit of any other replica.
+-- Returns the problems (findings) that replicas report about themselves. A connected replica reports them in its
+-- heartbeat. Any other replica reports them during its periodic check of the sleeping database.
 --
 -- locks   none.
 -- index   none: outbox.replica has one row per replica, and outbox.visit has at most one row.

@@ -10,8 +10,8 @@ from relay.text.times import format_time
 #: Bloat below these thresholds is too small to report.
 MIN_DEAD_ROWS = 50_000
 MIN_INDEX_BYTES = 10_000_000
-#: More index space per row indicates bloat. A typical job needs 50 to 150 bytes, and even a job with the longest keys
-#: needs less than this limit in half-empty index pages.
+#: Indexes that use more bytes per row than this are considered bloated. A typical job needs 50 to 150 bytes, and even a
+#: job with the longest keys needs less than this limit in half-empty index pages.
 MAX_INDEX_BYTES_PER_ROW = 2_500
 #: The transaction ID age at which the table is reported. PostgreSQL rejects all writes at about twice this age.
 XID_AGE_THRESHOLD = 1_000_000_000
@@ -46,7 +46,7 @@ class TableState:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether any minimum threshold is reached, so that table_activity.sql is worth running."""
+        """Whether the transaction ID age, dead rows or index size are high enough to warrant table_activity.sql."""
         return self.age >= XID_AGE_THRESHOLD or self.dead_rows >= MIN_DEAD_ROWS or self.has_spare_indexes(0)
 
     def has_spare_indexes(self, transient_rows: int) -> bool:

@@ -79,7 +79,7 @@ def _describe_status(job: JobState, max_attempts: int | None, condition: Conditi
 
 
 def _delay_clause(story: Story) -> str:
-    """Returns a clause with the main cause of a late delivery, or the time of a resent job's first delivery, or ""."""
+    """Returns a clause on why a delivery was late or, for a resent job, when it was first delivered. May be empty."""
     deliveries = [request for request in story.requests if request.outcome == "delivered"]
     if len(deliveries) > 1:
         return f"; first delivered at {format_time(deliveries[0].ended_at)}"
@@ -95,8 +95,8 @@ def _delay_clause(story: Story) -> str:
 def _expired_leases_clause(job: JobState) -> str:
     """Returns a clause such as "; 2 leases expired without a recorded outcome", or "" if no lease expired.
 
-    Those attempts may or may not have reached the receiver. Advice follows if the last attempt of an undelivered job
-    was one of them.
+    Those attempts may or may not have reached the receiver. If the job is undelivered and its last attempt's lease
+    expired, the clause ends with advice.
     """
     expired = [failure.error_class == "lease_expired" for failure in job.failures]
     if not any(expired):

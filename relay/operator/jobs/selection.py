@@ -17,7 +17,8 @@ UNKNOWN_ERROR = "unknown"
 class Selection:
     """The job ids or filters that lists and bulk operations share. A filter that is None matches every job."""
 
-    #: A search applies the filters to these jobs too. A bulk operation loads them without applying the filters.
+    #: Explicitly selected job ids. A search also applies the other filters to these jobs, but a bulk operation does
+    #: not.
     ids: tuple[int, ...] = ()
     #: A destination name, or `ep.*` for all endpoints.
     destination: str | None = None
@@ -88,7 +89,7 @@ async def resolve_range(database: Database, selection: Selection) -> tuple[Selec
 
 
 async def pin_range(database: Database, selection: Selection) -> Selection:
-    """Returns the selection with an absolute time range that ends no later than now, which excludes future matches."""
+    """Returns the selection with an absolute time range that ends no later than now, so newer jobs cannot match."""
     [[(now,)]] = await database.transact(("now", {}))
     since, until = selection.bounds(now)
     return replace(selection, since=since, until=min(until or now, now))

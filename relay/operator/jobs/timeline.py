@@ -11,7 +11,8 @@ from relay.operator.timeline import wording
 from relay.rules.matching.discard import describe_discard
 from relay.rules.requests.headers import valid_traceparent
 
-# A response's original size is not stored, and redaction can shrink a truncated body to less than 4 KiB.
+# A stored response body of at least this size may have been truncated. The original size is not stored, and redaction
+# can shrink a truncated body to less than the 4 KiB limit.
 _NEARLY_FULL_BYTES = 3_800
 
 

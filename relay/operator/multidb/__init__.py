@@ -1,1 +1,1 @@
-"""Operator actions across multiple databases: checks, the wake request test, and recovery from a missed sync."""
+"""Operator actions for multiple databases: checks, the `web.wake_url` test, and catching up on `relay sync`."""

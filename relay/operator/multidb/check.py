@@ -93,7 +93,7 @@ class CrossDatabaseCheck:
         return (CheckResult("copy", "warning", message, tuple(findings)) for message, findings in by_message.items())
 
     def _hosts_list(self, section: DatabaseSection) -> bool:
-        """Whether this database is allowed to sleep, but is kept awake by the `databases.listed` query.
+        """Whether this database is allowed to sleep, but stays awake because `databases.listed` queries it.
 
         Only the connection addresses are compared, so the same database under another address is not detected.
         """

@@ -13,8 +13,8 @@ from relay.model.destination import Destination
 from relay.model.endpoints import EndpointPolicy
 from relay.operator.destinations.registry import Destinations
 
-# How long a database's first sync waits for open transactions. No jobs are claimed until that sync finishes, so an
-# abandoned transaction must not block it forever.
+# How long the first registration of a database's destinations waits for open transactions. No jobs are claimed until
+# the registration finishes, so an abandoned transaction must not block it forever.
 _TRANSACTION_WAIT_S = 5.0
 #: The number of unrouted jobs that one statement queues for the background routing loop.
 ROUTE_BATCH_SIZE = 10_000
@@ -60,7 +60,8 @@ async def catch_up(
         entry.topics or entry.name not in registered for entry in destinations
     )
     is_behind = (is_new and would_register) or (generation > stored_generation and bool(destinations or endpoints))
-    # A sync writes the topic catalog last, so an interrupted sync can leave a current registry without a catalog.
+    # The endpoint topic catalog is written last, so an interrupted sync can leave it missing even though the
+    # destinations are up to date.
     lacks_catalog = endpoints is not None and catalog.enabled is None and generation >= stored_generation
     if not (is_behind or lacks_catalog):
         return None
@@ -86,7 +87,7 @@ async def catch_up(
 
 
 async def _route_late_commits(database: Database) -> None:
-    """Queues for routing the jobs that were inserted before the first sync, but commit during or shortly after it."""
+    """Queues late commits for routing: jobs inserted before any destination was registered, but committed later."""
     deadline_s = time.monotonic() + _TRANSACTION_WAIT_S
     still_open = await _open_transactions(database)
     await _route_later(database)

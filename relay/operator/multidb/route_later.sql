@@ -1,5 +1,5 @@
--- Queues the next `limit` unrouted jobs after the id `after` for route_failed.sql to route. Used before and after a
--- database's first sync. Returns the last id scanned, or null at the end.
+-- Queues the next `limit` unrouted jobs after the id `after` for route_failed.sql to route. Runs before and after a
+-- database's destinations are first registered. Returns the last id scanned, or null at the end.
 --
 -- Once a job is listed in routing_failure, later jobs of its entity wait behind it. This preserves ordering even if the
 -- registry is written before the job is routed.

@@ -31,7 +31,7 @@ MAX_COUNT_BATCHES = 20
 _MICROSECOND = timedelta(microseconds=1)
 #: The maximum number of replays listed.
 LIST_LIMIT = 100
-# The maximum number of rejected entities that a plan's remarks list by name.
+# A replay preview names at most this number of the entities that are skipped for having too many jobs.
 _MAX_NAMED_ENTITIES = 5
 
 State = Literal["collecting", "sending", "stopping", "stopped", "done"]
@@ -53,7 +53,7 @@ class Plan:
     last_at: datetime | None = None
     refused: dict[str, int] = field(default_factory=dict)
     kept_since: datetime | None = None
-    #: Notices for the operator about pruned history, expired jobs and rejected entities.
+    #: Notices for the operator about pruned history, expired jobs, and entities with too many jobs to replay.
     remarks: list[str] = field(default_factory=list)
     range: TimeRange | None = None
     past_expiry: int = 0
@@ -136,7 +136,7 @@ class Replays:
             plan.remarks.append("no delivered jobs are retained; see retention.done_s")
         else:
             first, last = max(since or kept_since, kept_since), min(until or now, now)
-            # The estimate assumes that jobs were delivered at an even rate.
+            # Estimate the total for the progress display, assuming that jobs were delivered at an even rate.
             jobs = await estimate_job_count(self._database) if progress is not no_progress and first < last else None
             total = jobs and round(jobs * ((last - first) / (now - kept_since)))
             await self._count(plan, selection, first, last, lambda done: progress("jobs examined", done, total))

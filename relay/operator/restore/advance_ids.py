@@ -8,7 +8,7 @@ from relay.database.statements import as_jsonb
 from relay.errors import RelayError
 from relay.operator.restore.overtaking_jobs import OvertakingJobs, find_overtaking_jobs
 
-#: The highest id that an operator may pass. It leaves room for as many ids again within JavaScript's safe integers.
+#: The highest value allowed for `past`. It is half of JavaScript's safe integer range, which leaves room for new ids.
 MAX_PAST_ID = 2**52
 
 
@@ -16,8 +16,9 @@ MAX_PAST_ID = 2**52
 class AdvanceResult:
     """The result of advancing the job id sequence from `from_id`. New jobs get ids above `to_id`.
 
-    `complete` is false if the ids were already ahead of the clock, so that lost transactions may have used even higher
-    ids. `overtaking` describes any jobs that were inserted before the sequence was advanced.
+    The target id is derived from the clock. `complete` is false if the existing ids were already above that target and
+    no `past` id was given, because lost transactions may then have used even higher ids. `overtaking` describes any
+    jobs that were inserted before the sequence was advanced.
     """
 
     from_id: int
@@ -31,7 +32,8 @@ async def advance_ids(database: Database, *, past: int | None, actor: str, why: 
 
     Raises RelayError if the database clock differs too much from this machine's clock.
     """
-    # A slow clock would not skip all used ids, and the jump caused by a fast clock could never be undone.
+    # The new id is derived from the database clock. If that clock is slow, some used ids would not be skipped. If it is
+    # fast, the sequence would jump too far, which cannot be undone.
     if abs(offset_s := await clock.measure_offset_s(database)) > clock.MAX_CLOCK_SKEW_S:
         raise RelayError(
             "nothing was changed: new ids are derived from the database's clock, which differs from this machine's by "

@@ -1,5 +1,6 @@
 -- Calls outbox.advance_ids to move the sequences past every id that may have been used. Returns the last job id that
--- was issued (`from_id`), the id after which new ids continue (`to_id`), and whether the ids were ahead of the clock.
+-- was issued (`from_id`), the id after which new ids continue (`to_id`), and whether the existing ids were already
+-- above the clock-based target.
 --
 -- locks   the advisory lock that a backfill takes to reserve ids, until commit. Producers and replicas are not blocked.
 -- index   the last row of job_pkey, attempt_pkey, operation_pkey, operation_job and replay_pkey.

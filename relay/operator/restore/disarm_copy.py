@@ -90,8 +90,8 @@ def _check_can_truncate(facts: Row) -> None:
 async def _reject_live_replicas(database: Database, on_message: Callable[[str], object]) -> None:
     """Raises RelayError if a replica is running on this database.
 
-    A fresh copy still contains recent heartbeats and visits of production's replicas, so their presence proves nothing.
-    This function polls them until they would expire, and raises only if they change.
+    A fresh copy still contains the recent heartbeats and periodic check records of production's replicas, so those rows
+    prove nothing. This function polls the rows until they would expire, and raises only if they change.
     """
     [first] = await database.transact(("last_heartbeats", {}))
     alive_s = max((row.alive_s for row in first), default=0.0)

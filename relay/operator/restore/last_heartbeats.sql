@@ -1,5 +1,5 @@
--- Returns each replica's last heartbeat, plus the last visit to a sleeping database. `alive_s` is the number of seconds
--- until that replica would no longer count as alive. The timeout for a visit matches last_visit.sql.
+-- Returns each replica's last heartbeat, plus the last periodic check (visit) of a sleeping database. `alive_s` is the
+-- number of seconds until that replica would no longer count as alive. The timeout for a visit matches last_visit.sql.
 --
 -- locks   none.
 -- index   replica_pkey: one row for each replica; visit_pkey: at most one row.

@@ -7,7 +7,8 @@ from relay.database.row import Row
 from relay.database.statements import Parameters, as_jsonb
 from relay.rules.diagnosis.backlog import BacklogCount, JobCounts, TrendPoint
 
-#: A full count stops at this number of jobs: twice the largest supported backlog, to leave room for dead letters.
+#: Counting the whole backlog stops at this number of jobs: twice the largest supported backlog, to leave room for dead
+#: letters.
 MAX_COUNTED_JOBS = 10_000_000
 #: The placeholder destination name under which unrouted jobs are counted.
 UNROUTED = ""

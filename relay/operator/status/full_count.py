@@ -35,7 +35,7 @@ _SENDABLE_REASONS = frozenset({"moving", "backoff"})
 
 
 class _Range(NamedTuple):
-    """An index range that remains to be counted. If it starts mid-lane, `open_row` has that lane's partial sums."""
+    """An index range still to be counted. If it starts within an entity's jobs, `open_row` has their sums so far."""
 
     parts: Sequence[str]
     after: Mapping[str, Any]
@@ -44,7 +44,7 @@ class _Range(NamedTuple):
 
 
 class FullCounter:
-    """A full count in progress, which stops after `max_jobs` jobs. Its trend builds on `last`, the previous count.
+    """Counts the backlog in batches, up to `max_jobs` jobs. The previous count, `last`, is used for the trend.
 
     The first batch reads all indexes, so a small backlog needs only one statement. Later batches visit the large
     destinations round-robin, so that a count that stops early still has a lower bound for each destination.
@@ -88,8 +88,8 @@ class FullCounter:
         except STATEMENT_TIMEOUT_ERRORS:
             self._took_s += time.monotonic() - began_s
             raise
-        # Use the server's execution time, because a busy replica reads the result late. The interval between counts
-        # grows with this duration, and a client-side delay costs the database nothing.
+        # Use the server's execution time, because this duration determines the interval between counts, which limits
+        # the load on the database. A busy replica reads the result late, but that delay costs the database nothing.
         self._took_s += rows[-1].took_s
         self.jobs += rows[0].jobs_read - (current.open_row.jobs if current.open_row else 0)
         self._unregistered = rows[0].others

@@ -1,11 +1,11 @@
 -- Returns the latest visit, which is a replica's brief periodic connection to a sleeping database. Returns no row if
 -- the visit is older than two intervals plus 30 s, which allows for one failed visit and one late visit.
--- last_heartbeats.sql uses the same limit. A visit equally far in the future predates a clock reset, and is also
--- ignored.
+-- last_heartbeats.sql uses the same limit. A visit that far in the future is also ignored, because it was recorded
+-- before the clock was set back.
 --
 -- `breakers` contains the circuit breaker states saved by visit_breakers.sql, except for destinations that an operator
--- has resumed since. `others` lists the replicas with a different set of destinations that are also still visiting; see
--- visit.sql.
+-- has resumed since. `others` lists other replicas that still visit the database, but have a different set of
+-- destinations; see visit.sql.
 --
 -- locks   none.
 -- index   visit_pkey: at most one row; destination_pkey.

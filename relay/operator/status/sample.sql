@@ -1,5 +1,6 @@
--- Returns the latest stored sample of the gauges, with its age and its watermark (relay/engine/vacuum/watermarks.py).
--- Returns no row if there is no sample yet, or if the clock was set back after the sample was taken.
+-- Returns the latest stored sample of the metric gauges, with its age and its watermark (a saved index position that
+-- lets scans skip dead tuples; see relay/engine/vacuum/watermarks.py). Returns no row if there is no sample yet, or if
+-- the clock was set back after the sample was taken.
 --
 -- This must be a separate statement after sample_lock.sql, so that its snapshot includes what the previous owner of the
 -- lock committed.

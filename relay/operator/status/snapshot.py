@@ -37,17 +37,19 @@ from relay.text.counts import pluralize
 # destinations status.sql reads fewer than 20,000 pages.
 COUNT_CAP = 2_000
 MIN_CAP_PER_DESTINATION = 20
-# The number of lanes that lanes.sql scans in total (but at least one per destination), and the number that it returns.
+# How many lanes (per-entity job queues) lanes.sql scans in total, and how many it returns. At least one lane per
+# destination is scanned.
 MAX_LANES_SCANNED = 250
 MAX_LANES_SHOWN = 10
-# Limits for a full count that is run on demand. If no number has reached its cap, any caller runs a small count with
-# these job and time limits. Otherwise, only CLI commands run a count, with the longer timeout.
+# Limits for counting the whole backlog on demand. If no count from status.sql has reached its cap, the backlog is
+# small, and any caller counts it within these job and time limits. Otherwise, only CLI commands count it, with the
+# longer timeout.
 _SMALL_COUNT, _SMALL_COUNT_TIMEOUT_S = 50_000, 5.0
 _COMMAND_COUNT_TIMEOUT_S = 15.0
 # A backlog of this many jobs takes seconds to count, so its stored count can be many minutes old.
 _LARGE_BACKLOG = 50_000
-# The fields in each group are replaced from the full count together, so that a job whose status has changed in the
-# meantime is not counted twice.
+# If one field in a tuple is capped, all fields in that tuple are taken from the older count of the whole backlog.
+# Mixing the two sources could count a job twice if its status changed in between.
 _UNFINISHED_FIELDS = ("due", "later", "retrying", "scheduled", "running", "blocked")
 _DEAD_FIELDS = ("dead", "standing_lanes")
 _CAPTURE_ERRORS_NOTE = "unusable rows of captured tables; see `relay capture`"
@@ -220,7 +222,7 @@ class Forecast:
 
 
 async def load_status(database: Database, registered: int, *, may_count: bool = False) -> Status:
-    """Like `load_status_and_count`, but returns only the snapshot."""
+    """Like `load_status_and_count`, but returns only the `Status`."""
     snapshot, _ = await load_status_and_count(database, registered, may_count=may_count)
     return snapshot
 
@@ -385,7 +387,7 @@ def uncap_destination(destination: DestinationStatus, count: BacklogCount | None
     if not (count.complete and destination.unfinished and destination.display_cap(*_UNFINISHED_FIELDS) is None):
         return destination
     if destination.unfinished == destination.scheduled and counted.unfinished != counted.scheduled:
-        counted = JobCounts()  # only scheduled jobs remain, so the full count's backlog has been delivered
+        counted = JobCounts()  # only scheduled jobs remain, so the counted backlog has since been delivered
     counted = replace(counted, retrying=destination.retrying, scheduled=destination.scheduled)
     is_sending = destination.delay_reason is None and destination.failing_since is None
     attempt_s = destination.last_5_min.p50_s if destination.last_5_min else None
@@ -397,9 +399,9 @@ def uncap_destination(destination: DestinationStatus, count: BacklogCount | None
 def status_parameters(
     listing: UnfinishedListing | None, *, cap: int, running: bool, count: BacklogCount | None = None
 ) -> Parameters:
-    """Returns the parameters for status.sql, which skips the counts that `listing` already provides.
+    """Returns the parameters for status.sql. They make it skip the counts that `listing` already provides.
 
-    `listing` contains the unfinished jobs, read from a watermark to avoid scanning dead tuples; see
+    `listing` contains the unfinished jobs, read from a saved index position (a watermark) to skip dead tuples; see
     `relay.engine.vacuum.watermarks`.
     """
     by_destination = count.counts if count and count.complete else {}

@@ -61,7 +61,8 @@ _ENDPOINTS_STATE_BY_FINDING: Mapping[FindingCode, str] = {
     "endpoints_unusable": "degraded",
     "endpoints_overdue": "late",
 }
-# In these states the backlog is not draining, so this text replaces the estimate, regardless of the recent trend.
+# In these states the backlog is not draining, so this text replaces the estimated drain time, regardless of the recent
+# trend.
 _STALLED_TEXTS = {
     "failing": "stalled while failing",
     "paused": "stalled while paused",
@@ -157,7 +158,8 @@ def _destination_row(status: DestinationStatus, codes: Collection[FindingCode]) 
         and status.last_delivery
         and status.last_delivery.min_age_s != status.last_delivery.max_age_s
     ):
-        # Use the traffic statistics: the finished jobs were deleted, or were crowded out by other destinations' jobs.
+        # Take the rate from outbox.traffic. The destination is missing from the sample of recently finished jobs,
+        # because its jobs were deleted or other destinations' jobs filled the sample.
         per_s = CappedNumber(status.last_delivery.per_s)
     is_held = condition is not None and not condition.sifts and condition.affected >= condition.replicas
     wait_s = condition.wait_s if condition and is_held else 0.0
@@ -185,7 +187,7 @@ def _next_try_text(status: DestinationStatus) -> str | None:
     wait_s = condition.wait_s if condition and condition.affected >= condition.replicas else 0.0
     when = describe_next_try(status.outlook, has_due=bool(status.due or status.running), wait_s=wait_s)
     # While the database sleeps, no replica is connected to report a wait or to send a retry on time. The retry may have
-    # to wait for a replica's next periodic visit.
+    # to wait for a replica's next periodic check of the database.
     return f"{when}, or at a later visit" if when and condition and condition.asleep else when
 
 
@@ -203,7 +205,7 @@ def _late_s(status: DestinationStatus) -> float | None:
     if status.outlook is None:
         return status.oldest_due_age_s
     if status.outlook.late_s is None and not status.outlook.stuck:
-        return status.oldest_due_age_s or 0.0  # these jobs arrived after the last full count
+        return status.oldest_due_age_s or 0.0  # these jobs arrived after the backlog was last counted
     return status.outlook.late_s
 
 

@@ -59,8 +59,8 @@ async def load_traffic_history(database: Database, period: str, destination: str
         _, rows = await database.transact(("backlog_settings", {"timeout": None}), ("traffic_largest", parameters))
         for row in rows:
             largest.setdefault(row.destination, {})[row.at] = row.backlog
-    # Read the totals last. Stored numbers only increase, so no total can then be below the sum of the per-destination
-    # series.
+    # Read the totals after the per-destination series. Stored numbers only increase, so a total is then never less than
+    # the sum of its parts.
     return TrafficHistory(period, await load_traffic(database, period, destination), largest)
 
 

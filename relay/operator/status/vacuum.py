@@ -9,7 +9,8 @@ from relay.text.escaping import printable_sql
 from relay.text.messages import Message, format_message
 
 # A transaction that blocks vacuum is reported when it reaches either of these ages, in seconds or in transactions. It
-# is reported sooner if replicas already need watermarks to skip dead tuples; see `relay.engine.vacuum.watermarks`.
+# is reported sooner if so many dead tuples have accumulated that replicas must skip them; see
+# `relay.engine.vacuum.watermarks`.
 _HELD_S = 60.0
 _HELD_TRANSACTIONS = 100_000
 
@@ -61,9 +62,9 @@ class VacuumHolder:
 
 
 def vacuum_holder(row: Row, *, has_watermark: bool) -> VacuumHolder | None:
-    """Converts a row of vacuum.sql to a `VacuumHolder`, or returns None if vacuum is not yet blocked harmfully.
+    """Converts a row of vacuum.sql to a `VacuumHolder`, or returns None if the delay is too short to report.
 
-    `has_watermark` is true if the latest sample has a watermark, which means that dead tuples have accumulated.
+    `has_watermark` is true if dead tuples have accumulated, so that replicas have saved an index position to skip them.
     """
     if not ((has_watermark and row.lasting) or row.held_s >= _HELD_S or row.held_transactions >= _HELD_TRANSACTIONS):
         return None

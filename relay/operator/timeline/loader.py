@@ -19,9 +19,10 @@ from relay.operator.timeline.wording import delivery_latency_s
 #: timeline_pauses.sql.
 EARLIER_CAP = 1_000
 OPERATIONS_CAP = 5_000
-# The maximum number of failures, deliveries and audit log entries read per job, and of earlier jobs per search branch.
+# The row limit for each job's failures, deliveries and audit log entries, and for each branch of
+# timeline_earlier_jobs.sql.
 _MAX_ROWS = 100
-# Per call, the maximum number of lanes searched for earlier jobs, and of destinations searched for pauses.
+# One call searches at most this number of entity queues (lanes) for earlier jobs, and of destinations for pauses.
 _MAX_SEARCHES = 20
 
 
@@ -32,8 +33,8 @@ async def load_timelines(database: Database, ids: Sequence[int]) -> list[JobTime
     earlier = await load_records(database, sorted(await _earlier_ids(database, late) - {*ids}))
     names = sorted({job.destination for job in late if job.destination})[:_MAX_SEARCHES]
     changes = await database.fetch("timeline_pauses", {"destinations": names, "cap": OPERATIONS_CAP}) if names else []
-    # Run in a thread, because the work is quadratic in the length of a lane and would block the event loop that also
-    # delivers jobs.
+    # Run in a thread, because the work is quadratic in the number of an entity's jobs and would block the event loop
+    # that also delivers jobs.
     timelines = await asyncio.to_thread(_build_timelines, [*earlier, *jobs], _pauses_from_rows(changes))
     return [timelines[job.id] for job in jobs]
 
@@ -74,7 +75,7 @@ async def load_records(database: Database, ids: Sequence[int]) -> list[JobRecord
 
 
 async def _earlier_ids(database: Database, late: Sequence[JobRecord]) -> set[int]:
-    """Returns the ids of earlier jobs that may have blocked the first late job in each lane."""
+    """Returns the ids of earlier jobs that may have blocked the first late job of each entity and destination."""
     first_late_jobs = list({job.lane: job for job in reversed(late) if job.lane}.values())[:_MAX_SEARCHES]
     if not first_late_jobs:
         return set()

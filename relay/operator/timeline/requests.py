@@ -16,8 +16,8 @@ _MAX_STORED_FAILURES = 50
 
 def number_requests(job: JobRecord) -> list[SentRequest]:
     """Returns the job's stored requests in order, including the request in flight if the job is running."""
-    # Drop failures newer than the job row, which was read first. Also drop a duplicate of the job's latest delivery,
-    # which a stopped replay can leave behind.
+    # The job row was read before its failures, so drop any failure that was recorded in between. Also drop a duplicate
+    # of the job's latest delivery, which a stopped replay can leave behind.
     rows = [
         stored
         for stored in job.stored
@@ -65,6 +65,7 @@ def count_pruned_requests(job: JobRecord, requests: Sequence[SentRequest]) -> in
     """
     is_full = sum(request.outcome == "failed" for request in requests) >= _MAX_STORED_FAILURES
     lacks_attempts = sum(request.used_attempt for request in requests) < job.attempts
-    # A job that a rule discarded after it was claimed has an attempt without a request, so it is not evidence either.
+    # If a rule discards a job after it is claimed, the attempt is counted but no request is sent. That missing request
+    # does not indicate pruning.
     is_missing = is_full or (lacks_attempts and job.discard_reason is None)
     return max(0, job.claims - len(requests)) if is_missing else 0

@@ -40,7 +40,7 @@ def _category(timeline: JobTimeline) -> str:
     if job.status == "done":
         was_replayed = any(wait.reason == "replay" for wait in timeline.story.waits)
         if was_replayed and {wait.reason for wait in timeline.delays} == {"unknown"}:
-            return "delivered and replayed"  # maybe not late: the replay overwrote the original `scheduled_at`
+            return "delivered and replayed"  # lateness is unknown, because the replay overwrote `scheduled_at`
         return "delivered late" if _late_s(timeline) else "delivered on time"
     if job.status in {"dead", "discarded"}:
         return job.status

@@ -40,8 +40,8 @@ class Span(NamedTuple):
     reason: WaitReason
     detail: str = ""
     job_id: int | None = None
-    #: Only for `earlier_job`: when the blocking job's transaction began, and the earliest time by which that
-    #: transaction is known to have committed.
+    #: Set only if `reason` is `earlier_job`. The transaction that inserted the blocking job began at `created_at`, and
+    #: is known to have committed by `committed_by`.
     created_at: datetime | None = None
     committed_by: datetime = LATEST
 
@@ -51,7 +51,8 @@ def compute_waits(
 ) -> list[Wait]:
     """Returns a job's waits in time order.
 
-    `earlier` contains the `lane_spans` of the preceding jobs in the same lane, ordered by job id.
+    `earlier` contains the intervals in which earlier jobs of the same entity and destination were blocking, ordered by
+    job id; see `lane_spans`.
     """
     own_spans = list(_own_state_spans(job, requests))
     paused = [Span(pause.since, pause.until or LATEST, "paused", pause.why or "") for pause in pauses]
@@ -93,7 +94,7 @@ def current_blocker(earlier: Sequence[Span], pauses: Sequence[Pause]) -> Literal
 
 
 def lane_spans(job: JobRecord, requests: Sequence[SentRequest]) -> list[Span]:
-    """Returns the intervals in which a job blocked the later jobs of its lane."""
+    """Returns the intervals in which a job blocked later jobs with the same entity and destination."""
     end = LATEST if job.holds_lane or job.finished_at is None else job.finished_at
     own_spans = list(_own_state_spans(job, requests))
     unblocked = [span for span in own_spans if _unblocks_lane(job, span)]
@@ -103,8 +104,8 @@ def lane_spans(job: JobRecord, requests: Sequence[SentRequest]) -> list[Span]:
         for span in _partition(job.created_at, end, unblocked)
         if span.reason == "unknown" and not span.detail
     ]
-    # A scheduled job delays later jobs regardless of when its transaction committed. These copies have no `created_at`,
-    # which exempts them from `_trim_to_commit`.
+    # A scheduled job delays later jobs regardless of when its transaction committed. Add copies of the spans for the
+    # scheduled period, without `created_at`, so that `_trim_to_commit` does not shorten them.
     scheduled_until = next((span.until for span in own_spans if span.reason == "scheduled"), job.created_at)
     return blocking + [
         span._replace(until=min(span.until, scheduled_until), created_at=None)
@@ -118,8 +119,8 @@ def _unblocks_lane(job: JobRecord, span: Span) -> bool:
         return span.reason != "scheduled"
     if span.until == LATEST:
         return not job.holds_lane
-    # A redrive's `marked` detail records whether later jobs could overtake the dead letter. A discard does not record
-    # this, so fall back to the destination's current `on_dead` setting and the error class.
+    # A redrive's audit log entry records in `marked` whether later jobs could overtake the dead letter. A discard's
+    # entry does not, so fall back to the destination's current `on_dead` setting and the error class.
     error_class = next((request.error_class for request in job.stored if request.ended_at == span.since), None)
     skips = job.skips_dead or (error_class is not None and is_unbuildable_event(job.topic, error_class))
     return bool(
@@ -155,7 +156,8 @@ def _redrive_span(redrive: JobOperation, last_seen_at: datetime) -> Span:
     if discarded_at := redrive.detail.get("discarded_at"):
         since = datetime.fromisoformat(discarded_at).astimezone(redrive.at.tzinfo)
         return Span(since, redrive.at, "redrive", f"{state} until {by}")
-    # Releases before 1.14 did not record the time of the discard, and retention deletes old attempts.
+    # It is unknown when the job died or was discarded: releases before 1.14 did not record the time of a discard, and
+    # retention deletes old attempts.
     return Span(last_seen_at, redrive.at, "unknown", f"waited, then {state} until {by}")
 
 
@@ -175,7 +177,8 @@ def _replay_and_schedule_spans(job: JobRecord, requests: Sequence[SentRequest]) 
         if not any(request.ended_at <= at <= until for at in redrives):
             yield Span(request.ended_at, until, "replay")
     if scheduled_at:
-        # Earlier releases did not store the delivery that preceded a replay, so infer the replay from `revived`.
+        # Earlier releases did not store the delivery that preceded a replay, so infer the replay from `revived`, which
+        # is true after a replay or a redrive.
         reason: WaitReason = "replay" if job.revived and not redrives else "scheduled"
         yield Span(job.created_at, min([scheduled_at, *redrives]), reason)
 

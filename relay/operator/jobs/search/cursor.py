@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from relay.model.delivery import MAX_ID
 
-# The first year that PostgreSQL cannot store in full.
+# PostgreSQL's timestamp range ends during this year.
 _END_YEAR = 294_276
 
 

@@ -169,8 +169,8 @@ class Search:
         def next_ids(ids: list[int]) -> list[int]:
             return sorted({job_id for job_id in ids if rank(job_id) > rank(scan.start.id)}, key=rank)[: limit + 1]
 
-        # Each input stops at its own id. The merged result is complete only up to the earliest of these ids, or up to
-        # the id at which `limit` is reached.
+        # Each scan in `scan.inputs` may stop at a different job id. The merged result is complete only up to the first
+        # of those ids in sort order, or up to the id at which `limit` is reached.
         ids, stops = list[int](), list[int]()
         for source in scan.inputs:
             if source.order is scan.order:
@@ -188,7 +188,7 @@ class Search:
         return _Batch([job_id for job_id in ids if rank(job_id) <= rank(stop)], Position(stop))
 
     async def _read_all(self, scan: IndexScan, max_batches: int | None) -> AsyncIterator[list[int]]:
-        """Yields all matches of a sort's input. Raises _TooLargeToSortError if `max_batches` is not enough."""
+        """Yields all matches of `scan`, for sorting. Raises _TooLargeToSortError if `max_batches` is not enough."""
         scan = replace(scan, query=replace(scan.query, payload=None))  # payloads are filtered after sorting
         search = Search(self._database, [scan], Budget(self._budget.sort_size, max_batches), self._progress)
         async for ids in search.batches():
@@ -214,7 +214,7 @@ def scan_parameters(scan: IndexScan, after: Position, batch_size: int, limit: in
 
 
 def _skip_ahead(last: Row, due: DueFilter | None) -> Position:
-    """Returns the position after a batch in claim order, skipping jobs that cannot match the `due` filter.
+    """Returns where a scan of the job_due index continues, skipping jobs that cannot match the `due` filter.
 
     First attempts and retries form separate ranges, each sorted by `run_at`. A search for a few retries or scheduled
     jobs can therefore jump over a large backlog.

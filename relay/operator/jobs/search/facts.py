@@ -1,4 +1,4 @@
-"""Reads the facts that the planner needs from the database."""
+"""Reads the facts that the job search planner (plan.py) needs from the database."""
 
 from datetime import datetime, timedelta
 
@@ -8,15 +8,15 @@ from relay.operator.jobs.search.plan import Facts, has_entity_index, id_order
 from relay.operator.jobs.search.query import JobQuery
 from relay.text.times import EARLIEST, LATEST
 
-# The number of destinations that one statement checks for an entity's lanes.
+# The number of destinations that one statement checks for an entity's unfinished or blocking jobs.
 DESTINATION_BATCH_SIZE = 1_000
-# A list's scan starts this far outside its time range. Id order and `created_at` order differ slightly, and the margin
-# keeps jobs from short transactions in id order.
+# A job list with a time range starts scanning this far outside the range, because id order and `created_at` order
+# differ slightly. Jobs that the margin does not cover, from longer transactions, are listed last.
 _SLACK = timedelta(minutes=1)
 
 
 async def load_facts(database: Database, query: JobQuery) -> Facts:
-    """Returns the planner's facts without a `boundary_id`, which keeps scans strictly in id order.
+    """Returns the facts that `plan` needs. Leaves `boundary_id` unset, so that scans stay strictly in id order.
 
     Bulk operations rely on that order.
     """

@@ -44,15 +44,17 @@ async def list_by_key(
     if has_tenant_index(query, await load_facts(database, query)):
         return await read_page(query)
     [likely], [history] = _plan_likely(query, Facts()), _plan_history(query, Facts())
-    # Cursors from version 1.13.0 have no scan name. They identify the history scan by a `boundary_id` of MAX_ID.
+    # Cursors from version 1.13.0 have no scan name. In those cursors, a `boundary_id` of MAX_ID identifies the history
+    # scan, which covers the older finished jobs.
     if cursor and (cursor.scan == history.name or cursor.boundary_id == MAX_ID):
         return await read_page(query, planner=_plan_history)
 
     by_key = JobQuery(Selection(idempotency_key=query.selection.idempotency_key))
     recent = Search(database, plan(by_key, Facts()), Budget(RECENT_JOBS, max_batches=1))
     ids = set(await recent.take(RECENT_JOBS))
-    # The history scan covers the ids below `history_id`. Deleting recent jobs would lower that id and hide finished
-    # jobs that the cursor has already passed, so the cursor carries the highest value so far.
+    # The scan of older finished jobs covers the ids below `history_id`, where the scan of recent jobs ended. If recent
+    # jobs are deleted between pages, that id drops, and both scans could miss some finished jobs. The cursor therefore
+    # carries the highest value so far.
     history_id = max(recent.cursor.position.id if recent.cursor else 0, (cursor and cursor.boundary_id) or 0)
     if recent.cursor is not None:
         selection, _ = await resolve_range(database, query.selection)

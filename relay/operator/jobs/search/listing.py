@@ -29,7 +29,8 @@ from relay.operator.progress import ProgressCallback, estimate_job_count, no_pro
 from relay.text.times import TimeRange
 
 BATCH_SIZE = 10_000
-# For more expensive scans: an error filter reads each job's last attempt, and a tenant's jobs are scattered on disk.
+# The batch size for expensive scans: an error filter reads each job's last attempt, and a tenant's jobs are scattered
+# on disk.
 SMALL_BATCH_SIZE = 2_500
 PAYLOAD_BATCH_SIZE = 1_000
 # The number of jobs that a count scans per status.
@@ -119,7 +120,7 @@ async def list_jobs(
     jobs = list[ListedJob]()
     while True:
         ids = await search.next_batch(limit - len(jobs))
-        if scans[-1].part == "stragglers":  # stragglers are scanned in reverse, so restore the list's order
+        if scans[-1].part == "stragglers":  # that scan runs in the opposite direction, so re-sort its ids
             ids.sort(reverse=scans[0].order is Order.NEWEST)
         jobs = jobs + await _load_listed_jobs(database, query, ids)
         next_cursor = search.cursor._replace(boundary_id=facts.boundary_id).encode() if search.cursor else None
@@ -172,7 +173,7 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
     Each count stops at COUNT_CAP.
     """
     selection, _ = await resolve_range(database, selection)
-    # Load the planner's facts once, with a query whose facts cover all of the counts below.
+    # Load the facts for `plan` only once. The facts for this query are sufficient for every count below.
     facts = await load_list_facts(database, JobQuery(selection, WAITING, sort="newest"))
 
     async def count(query: JobQuery) -> JobCount:

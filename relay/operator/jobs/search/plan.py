@@ -20,7 +20,8 @@ class Facts:
 
     #: The optional indexes that exist: job_tenant, job_entity and job_dead_entity.
     indexes: frozenset[str] = frozenset()
-    #: The destinations where the selected entity has a lane, or the tenant's endpoints for a `tenant_view`.
+    #: The destinations where the selected entity has unfinished or blocking jobs. For a `tenant_view` query, these are
+    #: the tenant's endpoints instead.
     destinations: tuple[str, ...] = ()
     #: The job id at which a list sorted by id starts, near the edge of its time range. If None, the list starts at the
     #: newest or oldest job.
@@ -62,8 +63,8 @@ class IndexScan(_BaseScan):
 class SortScan(_BaseScan):
     """Sorts the matches of its `inputs`, which avoids reading a much larger index that has the right order.
 
-    An input in a different order must be read to its end. If that takes more than one batch and there is a `fallback`,
-    the executor reads the fallback instead.
+    `inputs` are index scans. An input that is not already in the requested order must be read to its end. If that takes
+    more than one batch and there is a `fallback`, the executor reads the fallback instead.
     """
 
     inputs: tuple[IndexScan, ...]
@@ -91,7 +92,7 @@ def plan(query: JobQuery, facts: Facts) -> list[Scan]:
 
 
 def id_order(query: JobQuery, facts: Facts) -> Order | None:
-    """Returns the direction if the results are sorted by id, or None if they follow the index for their status."""
+    """Returns the sort direction if the results are sorted by id, or None if they use their status's index order."""
     if query.sort:
         return Order(query.sort)
     if not query.only_open_jobs:
@@ -149,7 +150,7 @@ def dead_scan(query: JobQuery, facts: Facts) -> IndexScan:
 
 
 def entity_lanes_scan(query: JobQuery, facts: Facts) -> IndexScan:
-    """Returns the scan of the selected entity's lanes, one destination after another."""
+    """Returns the scan of the selected entity's job queues (lanes), one destination after another."""
     return IndexScan(query, Order.DESTINATION, "scan_entity_lanes", facts.destinations)
 
 
@@ -185,7 +186,8 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
     if query.tenant_view:
         return _tenant_view_scan(query, order, facts)
     if has_entity_index(query, facts):
-        # The inputs are read in lifecycle order, so a job whose status advances between statements is still found.
+        # Scan the statuses in lifecycle order (unrouted, queued, dead, finished), so that a job whose status advances
+        # between statements is still found.
         inputs = entity_unfinished_scans(query, order, facts)
         if query.status is None:
             inputs.append(dead_scan(query, facts))
@@ -196,7 +198,7 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
         return IndexScan(query, order, "scan_tenant")
     all_jobs = IndexScan(query, order, "scan_all")
     if query.only_open_jobs:
-        # A payload search takes many small batches, and each would sort the inputs again.
+        # Do not let a payload search sort all open jobs: it takes many small batches, and each would repeat the sort.
         return SortScan(query, order, status_scans(query, facts), all_jobs, may_sort_all=not query.payload)
     return all_jobs
 

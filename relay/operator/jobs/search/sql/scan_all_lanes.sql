@@ -1,4 +1,4 @@
--- Scans the jobs in all lanes.
+-- Scans the jobs in all lanes. A lane is the queue of one entity's jobs for one destination.
 --
 -- locks   none.
 -- index   job_lane; attempt_pkey.

@@ -1,8 +1,9 @@
 -- Scans dead letters like scan_dead.sql, but skips the dead letters of endpoints, which can be very numerous. If a
 -- `tenant` is selected, that tenant's endpoints are still scanned.
 --
--- `skip_to` is a name that sorts after all endpoint names (`ep.` plus hexadecimal digits). It has no row if there is
--- nothing to skip. Skipping is only an optimization: the filter removes any endpoints that a collation sorts elsewhere.
+-- The CTE `skip_to` returns a name that sorts after all endpoint names (`ep.` plus hexadecimal digits), or no row if
+-- there is nothing to skip. Skipping is only an optimization: the filter removes any endpoints that a collation sorts
+-- elsewhere.
 --
 -- locks   none.
 -- index   job_dead; endpoint_slot; attempt_pkey.

@@ -1,5 +1,5 @@
--- Scans the pending, running or blocked jobs of a tenant's endpoints (`destinations`), as the input of a sort. It takes
--- no position, so the result is only useful if the jobs fit in one batch.
+-- Scans the pending, running or blocked jobs of a tenant's endpoints (`destinations`), for the caller to sort. The scan
+-- cannot be continued from a cursor, so the result is only useful if the jobs fit in one batch.
 --
 -- locks   none.
 -- index   job_due, job_running or job_lane, depending on `status`; attempt_pkey.

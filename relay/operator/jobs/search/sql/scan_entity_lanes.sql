@@ -1,4 +1,4 @@
--- Scans an entity's lanes at the given `destinations`, one after another.
+-- Scans an entity's job queues (lanes) at the given `destinations`, one after another.
 --
 -- locks   none.
 -- index   job_lane, up to one batch per destination; attempt_pkey.

@@ -1,5 +1,5 @@
--- Scans the retries that have the same destination and priority as the starting position. This scan is planned by
--- relay/operator/bulk/retries.py, not by plan.py.
+-- Scans the pending retries of one destination and priority, given by `after_destination` and `after_priority`. This
+-- scan is planned by relay/operator/bulk/retries.py, not by plan.py.
 --
 -- locks   none.
 -- index   job_due; attempt_pkey.
