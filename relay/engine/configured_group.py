@@ -40,8 +40,8 @@ class ConfiguredGroup:
 
     The constructor adds the group's loops to `engine` and registers the database's `JobSource` with `dispatcher`.
     `check_superseded` is passed to the `JobSource`, and `fingerprint_after_s` to the heartbeat. `short_lived` means
-    that replicas connect to this database only briefly. It disables rotation, so no job is left to a replica that may
-    have disconnected.
+    that replicas connect to this database only briefly. It disables rotation (replicas taking turns to claim), so no
+    job is left to a replica that may have disconnected.
     """
 
     warns_on_dead_letter = True
@@ -71,8 +71,8 @@ class ConfiguredGroup:
         )
         rotation = Rotation(
             engine.destinations,
-            # Rotation is disabled while vacuum is blocked, because a replica has to claim jobs to keep its scan
-            # position past the dead index entries.
+            # Replicas do not take turns claiming while vacuum is blocked, because each replica has to claim jobs to
+            # keep its own scan position past the dead index entries.
             enabled=lambda: flag.detects_traffic and not short_lived and not unremovable_rows(),
             is_polling=lambda: flag.is_notify_suspended,
             usage=partial(_usage, dispatcher),
@@ -119,7 +119,7 @@ class ConfiguredGroup:
         loops.add(LoopName.HEARTBEAT, self.heartbeat.step)
 
     def serves(self, name: str) -> bool:  # noqa: ARG002
-        """Returns True: this is the fallback group for names that no other group serves. It ignores unknown names."""
+        """Always returns True, because this group is the fallback for destinations that no other group serves."""
         return True
 
     def wake(self, name: str) -> None:

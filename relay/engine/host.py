@@ -23,7 +23,7 @@ class Host(Protocol):
         """
 
     def rules_out_stranded(self) -> bool:
-        """Whether the latest full count found no stranded lane (first job blocked, but no job running)."""
+        """Whether the latest count of all unfinished jobs found no entity whose jobs are blocked with none running."""
 
     def heartbeat_state(self) -> Mapping[str, object]:
         """Returns additional entries for `outbox.replica.state`, under keys that cannot be destination names."""

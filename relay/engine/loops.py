@@ -63,7 +63,7 @@ class Loop:
 
     @property
     def step_overdue_s(self) -> float:
-        """Seconds since the current or next step was due. Unlike `success_overdue_s`, a failed step also resets it."""
+        """Seconds since the current or next step was due. Unlike `success_overdue_s`, failed steps reset it too."""
         return 0.0 if self._stopping else max(0.0, time.monotonic() - self._next_s)
 
     @property
@@ -71,7 +71,8 @@ class Loop:
         """An error message if the last step failed or is hung, otherwise None. Still valid after the loop stops."""
         now_s = time.monotonic()
         # This decides the exit code of `relay run --until-idle`. A brief lock conflict is ignored, because the work can
-        # wait for the next run. The exception is a claim loop that has never succeeded: that run delivered nothing.
+        # wait for the next run. It is not ignored in a claim loop that has never succeeded, because that loop has
+        # claimed no jobs.
         is_tolerated = self._is_conflict and (self.last_success_s > -math.inf or self.name not in _CLAIM_LOOPS)
         if self.failure is not None and not (is_tolerated and now_s - self.failure[0] < _STUCK_AFTER_S):
             return self.failure[1]
@@ -185,7 +186,10 @@ def _first_line(error: BaseException) -> str:
 
 
 class Loops:
-    """The named loops of the process or of one database. Any thread may iterate, even while a loop is being added."""
+    """The named loops of the process or of one database.
+
+    Any thread may iterate over this collection, even while a loop is being added.
+    """
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng

@@ -1,5 +1,6 @@
--- The RETURNING list shared by all statements that start a job, aliased `j`. `lease_owner.job_from_row` converts the
--- row. This file is a fragment: `relay.database.statements` inlines it into the files that include it.
+-- The RETURNING list shared by all statements that start a job. They must give the job table the alias `j`.
+-- `lease_owner.job_from_row` converts the row. This file is a fragment: `relay.database.statements` inlines it into the
+-- files that include it.
 j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.headers, j.tenant, j.priority,
 j.attempts, j.claims, j.max_attempts, j.redrive, j.revived IS TRUE AS revived,
 coalesce(j.content_type, 'application/json') AS content_type,

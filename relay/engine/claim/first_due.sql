@@ -3,11 +3,11 @@
 -- seconds until the next job becomes due, and the destinations that have retries.
 --
 -- This is a loose index scan. It costs one index lookup per range with pending rows, regardless of the number of other
--- destinations, and skips all endpoints in one lookup. It reads only the first row of each range, so if that row is
--- due, the range's scheduled jobs are found only by a later poll.
+-- destinations, and skips all endpoints in one lookup. It reads only the first row of each range. If that row is due,
+-- the range's future jobs are therefore not seen until a later poll.
 --
--- The due rows of the destinations in `known` are omitted, because processing thousands of rows would block the
--- replica's event loop for tens of milliseconds.
+-- `known` lists destinations that are already known to have due jobs. Their due rows are omitted, because processing
+-- thousands of rows would block the replica's event loop for tens of milliseconds.
 --
 -- locks   None. Rows locked by a claim are returned too.
 -- index   job_due, jumping from the first row of one range to the first row of the next. Each lookup has to read past

@@ -57,10 +57,10 @@ class Claimer:
         self._policy.on_batch_claim(claim, drop_newest_ranges(claimed, newest))
 
 
-# A watermark poll does eight index lookups per destination, which cost about as much as reading this many dead tuples.
+# `WatermarkPoll` does eight index lookups per destination, which cost about as much as reading this many dead tuples.
 _DEAD_TUPLES_PER_DESTINATION = 200
-# Resume this much before the watermark, because a transaction's now() is set shortly before other sessions can see that
-# the transaction is open.
+# A poll starts this many seconds before its saved scan position, because a transaction's now() is set shortly before
+# other sessions can see that the transaction is open.
 _MARGIN_S = 0.25
 
 
@@ -109,7 +109,7 @@ class WatermarkPoll:
 
 
 class Poller:
-    """The poll loop (labeled "scout"). It polls for due jobs when the policy allows, and reports them to the policy.
+    """The poll loop, named "scout". It polls for due jobs when the policy allows, and reports them to the policy.
 
     `unremovable_rows` returns the number of dead tuples that vacuum cannot remove. If there are many, the poller uses
     `watermark_poll`. `on_retries_found` is called after each poll with the destinations that have pending retries.
@@ -151,7 +151,7 @@ _MASS_FAILURE_CHECK_S = 0.5
 
 
 class RecentPoller:
-    """The loop that polls only the newest rows of the job table (labeled "glance").
+    """The loop named "glance", which polls only the newest rows of the job table.
 
     `Poller` does one index lookup per destination with a backlog, so with thousands of backlogs it runs only about once
     a second. This cheaper poll keeps latency low in that case. It runs only while many destinations are failing

@@ -1,9 +1,9 @@
 -- Finds each destination's newest due job, if it became due within the last `within_s` seconds. Retries are considered
 -- only if `retries` is true. Returns the job's job_due range and the cursor position just before the job.
 --
--- The last row of a range need not be the newest job, because released jobs and failed probes also move to the end. The
--- statement therefore takes the highest id among the last 512 rows of each range. With default settings, a replica
--- releases at most 256 jobs at a time.
+-- The last row of a range need not be the newest job, because an older job also moves to the end when it is returned
+-- unsent or fails as the circuit breaker's trial request. The statement therefore takes the highest id among the last
+-- 512 rows of each range. With default settings, a replica returns at most 256 unsent jobs at a time.
 --
 -- locks   None.
 -- index   job_due, backward from now() in each range.

@@ -11,8 +11,8 @@ from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
 _MIN_BACKOFF_S = 0.005
-# Every poll reports the due jobs of a parked destination (one that waits for capacity) again. These repeated reports
-# trigger a capacity check at most this often.
+# While a destination waits for capacity, every poll reports its due jobs again. These repeated reports trigger a
+# capacity check at most this often.
 _PARKED_RECHECK_S = 60.0
 
 
@@ -131,9 +131,9 @@ class ClaimSchedule:
     def park(self, now_s: float) -> None:
         """Skips this claim and schedules no other. The dispatcher wakes the destination when capacity is free.
 
-        The first poll that finds a due job still makes the destination request a slot again. The most recent request
-        may be served first (`relay.engine.flow.fair_slots`), so a new job gets ahead of backlogs that have been waiting
-        since the replica started.
+        If no poll has found a due job for the destination yet, the first poll that does makes it request a slot again.
+        `relay.engine.flow.fair_slots` may serve the most recent request first, so a new job gets ahead of backlogs that
+        have been waiting since the replica started.
         """
         self._parked_until_s = now_s + _PARKED_RECHECK_S if self._found_by_poll else now_s
         self._end_cycle(math.inf)
@@ -175,7 +175,8 @@ class ClaimSchedule:
 
 
 _MIN_POLL_INTERVAL_S = 0.05
-# Watermark polls run less often because they read pg_locks, which briefly blocks the server's lock manager.
+# The polls used while vacuum is blocked (`WatermarkPoll`) run less often, because they read pg_locks, which briefly
+# blocks the server's lock manager.
 _MIN_WATERMARK_POLL_INTERVAL_S = 0.25
 
 
@@ -202,7 +203,7 @@ class PollSchedule:
         return max(0.0, self._earliest_s - now_s)
 
     def reset_backoff(self) -> None:
-        """Resets the poll interval to its minimum, for when claims take new jobs before any poll can see them."""
+        """Resets the poll interval to its minimum. Claims can take new jobs before a poll sees them and resets it."""
         self._pause_s = 0.0
 
     def record(

@@ -25,7 +25,8 @@ _SHORT_OVERLAP_S, _LONG_OVERLAP_S = 0.1, 2.0
 class LookbackWindow(NamedTuple):
     """How far back a scan that runs at `began_s` must read to catch late commits: all rows from `since_s` onward.
 
-    `since_s` is `overlap_s` before the previous scan or, if `is_long` is true, before the previous long scan.
+    `since_s` is the start time of the previous scan minus `overlap_s`. If `is_long` is true, it is measured from the
+    previous scan that used the long overlap.
     """
 
     began_s: float
@@ -64,11 +65,11 @@ _FAIRNESS_INTERVAL = 8
 # Every third claim scans retries before first attempts. Otherwise, first attempts could use all the capacity of a
 # destination that is constrained by a rate limit rather than by concurrency.
 _RETRIES_FIRST_INTERVAL = 3
-# While vacuum is blocked, a claim skips dead index entries by starting shortly before the last row previously read.
-# At this interval, a claim uses the long overlap instead, to catch transactions that committed late.
+# While vacuum is blocked, a claim skips dead index entries by starting shortly before the last row previously read. At
+# this interval, a claim starts further back (by `_LONG_OVERLAP_S`), to catch transactions that committed late.
 _LONG_OVERLAP_EVERY_S = 0.25
-# During a backlog, claims start at the first due row found by the poller, but only if they run at most this far apart.
-# Less frequent claims would save little, and a job that they missed would wait a long time for the next claim.
+# During a backlog, a claim skips ahead to the first due row found by the poller, but only if the previous claim was at
+# most this long ago. With less frequent claims, skipping saves little, and a missed job would wait a long time.
 _MAX_BACKLOG_CLAIM_GAP_S = 0.1
 # A rescan from the start of a range reads every dead tuple that vacuum cannot remove, so the interval between rescans
 # grows by 1 s for each multiple of this number.
@@ -77,7 +78,7 @@ _MIN_RESTART_S, _MAX_RESTART_S = 1.0, 30.0
 
 
 def restart_after_s(unremovable_rows: float | None) -> float:
-    """Returns the seconds between rescans from the start of a range, which grow with the number of dead tuples."""
+    """Returns the seconds between full rescans of an index range. The interval grows with the number of dead tuples."""
     if unremovable_rows is None:
         return _MAX_RESTART_S
     return min(_MIN_RESTART_S + unremovable_rows / _DEAD_TUPLES_PER_RESTART_S, _MAX_RESTART_S)
@@ -118,14 +119,15 @@ class RangeSearch:
     def __init__(self) -> None:
         #: Whether the next claim may scan only first attempts at the default priority.
         self.default_range_only = False
-        #: Whether every range in which the last claim found rows has had first pick of the capacity in some claim.
+        #: Whether every index range that had due rows in the last claim has had first pick of the free slots at least
+        #: once.
         self.has_served_all_ranges = False
         # The rows to read per range while a scan continues over several claims. It is 0 at other times.
         self._width = 0
         # The sequence number of the current claim.
         self._turn = 0
-        # For each range, the number of the last claim in which it was the first range with due rows, and so had first
-        # pick of the capacity.
+        # For each index range, the sequence number of the last claim that gave it first pick of the free slots. The
+        # first scanned range that has due rows gets first pick.
         self._last_served: dict[_RangeKey, int] = {}
         # When a poll or a claim last read the ranges from their start.
         self._front_read_s = 0.0
@@ -138,15 +140,15 @@ class RangeSearch:
         self._read_up_to: dict[_RangeKey, datetime] = {}
         # For each range, where the latest claim started. Empty unless that claim skipped dead tuples.
         self._starts: dict[_RangeKey, Cursor] = {}
-        # For each range, a position that the next claim must not skip when it skips dead tuples, such as the first due
-        # row found by a poll.
+        # For each index range, the latest position at which the next claim may start when it skips dead tuples. An
+        # example is the first due row found by a poll.
         self._first_due: dict[_RangeKey, Cursor] = {}
         # The start position for each range that has more due rows than a claim can take. A poll moves the position to
         # the first due row, so that claims skip the dead index entries of all jobs finished since the last vacuum.
         self._backlog: dict[_RangeKey, Cursor] = {}
 
     def begin(self, now_s: float, *, restart_s: float) -> None:
-        """Prepares a claim. It scans from the start of each range if that has not been read for `restart_s` seconds."""
+        """Prepares a claim. If no scan has read the index ranges from their start for `restart_s`, this claim will."""
         if now_s >= self._front_read_s + restart_s:
             self._front_read_s, self._backlog = now_s, {}
             self._first_due = dict.fromkeys(self._read_up_to, START)
@@ -198,8 +200,9 @@ class RangeSearch:
     def record(self, scanned: Sequence[ScannedRange], capacity: Capacity, *, full: bool, retries_full: bool) -> bool:
         """Records the rows that a claim scanned. Returns True if another claim must follow immediately, in two cases:
 
-        - The claim left free capacity although a range has more rows, so the scanned rows belonged to a few lanes or to
-          locked lanes. The next claim continues after those rows, with twice the batch size.
+        - The claim left free capacity although a range has more rows. This happens if the scanned jobs belong to only a
+          few entities, or to entities whose first job is locked. The next claim continues after those rows, with twice
+          the batch size.
         - A backlog has ended. Its claims started at the row found by the poller, so they may have missed a job that
           committed late with an earlier position.
 
@@ -241,15 +244,15 @@ class RangeSearch:
         """Returns the ranges in the order in which the current claim scans them."""
         keys = _FIRST_ATTEMPTS_FIRST if self._turn % _RETRIES_FIRST_INTERVAL else _RETRIES_FIRST
         if self._turn % _FAIRNESS_INTERVAL == 0:
-            # Least recently served first. Ranges served since the previous fairness claim tie, so they keep their
-            # normal order.
+            # Least recently served first. All ranges that were served since this sort last ran get the same sort key,
+            # so they keep their normal order.
             since = self._turn - _FAIRNESS_INTERVAL + 1
             return sorted(keys, key=lambda key: min(self._last_served.get(key, 0), since))
         return [key for key in keys if key in self._continue_after] if self._continue_after else keys
 
     def _start_cursor(self, key: _RangeKey, overlap: timedelta) -> Cursor:
-        # Polled positions are stored apart from `_read_up_to`, where the result of a concurrent claim could overwrite
-        # them.
+        # Positions found by polls are not stored in `_read_up_to`, because the result of a concurrent claim could
+        # overwrite them there.
         first_due = self._first_due.pop(key, None)
         if (read_up_to := self._read_up_to.get(key)) is None:
             return first_due or START

@@ -23,7 +23,8 @@ from relay.rules.diagnosis.fingerprints import (
 
 #: The query whose result `find_disagreements` takes.
 FINGERPRINTS_STATEMENT: tuple[str, Parameters] = ("fingerprints", {"for_s": ROLLOUT_S})
-# The time limit for one call to `update`, which delays the next heartbeat. The next call continues the work.
+# Limits the duration of one call to `update`, because the next heartbeat waits for it. The next call continues the
+# work.
 _TIME_LIMIT_S = 0.5
 # Computing a hash takes 16 MiB, and each database needs its own hashes because its salt differs. All databases share
 # one thread to bound the memory use.
@@ -65,11 +66,12 @@ class Fingerprints:
         """Computes the missing fingerprints for `to_compare`, and drops the fingerprints of all other destinations."""
         until_s, loop = time.monotonic() + _TIME_LIMIT_S, asyncio.get_running_loop()
         self._keep_only(set(to_compare))
-        # A lone replica needs no `combined`, but a value that was already published must be kept up to date.
+        # The combined fingerprint is not needed while there is no other replica, but a value that was already published
+        # must be kept up to date.
         if self._outdated and not (alone and self.combined is None):
             all_inputs = self._inputs
             self.combined = await loop.run_in_executor(_THREAD, combined_fingerprint, all_inputs, self._salt)
-            # `configure` may have changed the inputs during the await.
+            # `configure` may have changed the URLs or secrets during the await.
             self._outdated = all_inputs != self._inputs
         for name in to_compare:
             if name in self.by_destination or (inputs := self._inputs.get(name)) is None:

@@ -1,7 +1,7 @@
 """Decides whether failed attempts show that a destination is failing. No I/O. Times are monotonic, in seconds.
 
-Events, the automatic pause, findings, metrics and the log all use this decision. A *poison job* is a job that fails in
-the same way before and after another job from its database was delivered. The first matching row applies.
+This decision drives relay events, automatic pauses, problem diagnosis, metrics and logging. A *poison job* is a job
+that fails in the same way before and after another job from its database was delivered. The first matching row applies.
 
 | Failed attempt                                                             | Counts against the receiver      |
 |----------------------------------------------------------------------------|----------------------------------|
@@ -14,11 +14,12 @@ the same way before and after another job from its database was delivered. The f
 
 When an outage recurs, all jobs that failed in the earlier outage look like poison jobs. A new job would reveal the
 outage by failing too, but it may be blocked behind a poison job in its lane (the ordered jobs of one entity), and a
-quiet destination may have no other new jobs. New jobs in that lane therefore count as evidence. Two are required,
-because a single new job is normal on a quiet destination whose entities get jobs in turn.
+quiet destination may have no other new jobs. New jobs in that lane therefore count as evidence. Two new jobs are
+required, because a single new job is normal on a quiet destination whose entities get jobs in turn.
 
-A response body that fails `success_when` can mean either a rejected job or an outage. New jobs in the lane cannot
-distinguish the two, because an entity keeps producing jobs after one is rejected. A second failing job is required.
+A response body that fails `success_when` can mean either a rejected job or an outage. New jobs in the lane do not show
+which it is, because an entity keeps producing jobs after one is rejected. Such a failure therefore counts only if a
+second job fails too.
 """
 
 import math
@@ -32,7 +33,7 @@ from relay.rules.outcomes.classify import parse_body_error
 from relay.rules.outcomes.web_page import match_web_page
 
 _MIN_POISON_JOBS = 2
-# An outage is not confirmed by a failure that follows a delivery within this time.
+# A failure confirms an outage only if it occurs at least this long after the last delivery.
 _MIN_DELIVERY_GAP_S = 10.0
 # Failed first attempts confirm an outage once it has lasted this long, because their retries may be hours away.
 _CONFIRM_AFTER_S = 60.0
@@ -56,8 +57,8 @@ class HealthDecision(NamedTuple):
     poison_jobs: Sequence[int]
     #: Whether the evidence is strong enough to log an outage, rather than a brief failure that one retry may fix.
     is_confirmed: bool = False
-    #: Whether nothing has been delivered for `failing_after_s` already, so the destination is marked failing
-    #: immediately.
+    #: Whether to mark the destination as failing immediately, because `failing_after_s` has already passed without a
+    #: delivery.
     is_sustained: bool = False
 
 
@@ -97,7 +98,8 @@ def evaluate_failures(
     is_repeated = latest.at_s >= stored.failing_since_s + _CONFIRM_AFTER_S or not all(
         attempt.is_first_failure for attempt in counted
     )
-    # If nothing was ever delivered, confirm the first failure, because it probably indicates a configuration error.
+    # If nothing was ever delivered, treat the first failure as an outage, because it probably indicates a configuration
+    # error.
     is_confirmed = stored.delivered_s == -math.inf or (
         is_repeated and latest.at_s >= stored.delivered_s + _MIN_DELIVERY_GAP_S
     )

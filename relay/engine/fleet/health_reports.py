@@ -33,8 +33,8 @@ async def report_health(
     [rows] = (
         await database.transact(_write_statement(queues, delivered_s, decisions)) if delivered_s or decisions else [[]]
     )
-    # A null reason means that the destination's row was locked. Keep that report for the next heartbeat, or the
-    # delivery would be lost and the next failure would look like part of one long outage.
+    # A null reason means that the destination's row was locked. Keep that destination's report for the next heartbeat.
+    # Otherwise, its delivery would go unrecorded, and the next failure would look like part of one long outage.
     async for names in iter_batches(reports.keys() - {name for name, reason in rows if reason is None}):
         for name in names:
             queues[name].failure_detector.by_database[database_name].on_reported(reports[name])
@@ -60,7 +60,7 @@ def read_health_statement(names: Sequence[str], failed: Sequence[tuple[str, Fail
 def apply_fleet_deliveries(
     queues: Mapping[str, DestinationQueue], rows: Sequence[Row], database_name: str, queried_s: float
 ) -> None:
-    """Passes any replica's last deliveries to the queues.
+    """Tells each destination's queue when any replica last delivered a job to that destination.
 
     `rows` is the result of `read_health_statement`, which was sent at `queried_s`.
     """

@@ -3,8 +3,8 @@
 -- (stored_holds.sql).
 --
 -- `joined_at` is left for the next heartbeat to set. That heartbeat starts after this row is committed, so any replica
--- with a later `seen_at` must have read the row. `state` is written immediately. Otherwise, each time a database wakes,
--- `relay status` would show a healthy replica until the first heartbeat.
+-- with a later `seen_at` must have read the row. `state` is written immediately. Otherwise, whenever the replica
+-- reconnects to a sleeping database, `relay status` would show no problems until the first heartbeat.
 --
 -- Returns the salt for configuration fingerprints: the time of the first migration, which is the same for all replicas
 -- of this database and differs between databases.

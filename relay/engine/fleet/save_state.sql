@@ -1,6 +1,7 @@
--- Saves a stopping replica's destination states: long Retry-After holds for other replicas (stored_holds.sql), and the
--- breaker states and failures of an --until-idle run for the next run (failing_destinations_state.sql). Runs instead of
--- leave.sql if there is such a hold, and also after the replica's last outcome is written.
+-- Saves the destination states of a replica that is stopping. Other replicas read its long Retry-After delays
+-- (stored_holds.sql). With --until-idle, the next run also reads its breaker states and failures
+-- (failing_destinations_state.sql). Runs instead of leave.sql if there is a long Retry-After, and also after the
+-- replica's last outcome is written.
 --
 -- `seen_at` is backdated so that the row does not count as a live replica. join.sql deletes the row once `seen_at` is
 -- a minute old and the row's last Retry-After has ended.

@@ -17,9 +17,9 @@ from relay.model.loop import LoopName
 from relay.model.notification import CommitLatency
 from relay.model.served import ServedDestinations
 
-# The statements that measure commit latency, as the slower of two commits. The first commit may join a WAL flush that
-# is about to finish, and so look fast on a slow server. The second starts after that flush, and must wait for a full
-# flush of its own.
+# These statements time two commits, and the slower one is used as the commit latency. The first commit may join a WAL
+# flush that is about to finish, and so look fast on a slow server. The second starts after that flush, and must wait
+# for a full flush of its own.
 _TIMED_COMMITS = (
     "commit_clock",
     "commit_and_chain",
@@ -100,7 +100,7 @@ class FleetStore:
         destinations.watch(lambda _names: self._publish(list(destinations.values())))
 
     def _publish(self, destinations: Sequence[Destination]) -> None:
-        """Publishes these destinations with the next heartbeat."""
+        """Makes the next heartbeat write these destinations' names and shared rate limits to this replica's row."""
         rate_totals = {
             destination.name: destination.rate_per_s_total
             for destination in destinations
@@ -198,5 +198,5 @@ class FleetStore:
         self._stored_fingerprints = None
         [[(salt,)]] = await self.database.transact(("join", {**process, **published, "state": as_jsonb(state)}))
         self._fingerprints.set_salt(salt)
-        # If the configuration changed during the await, the next heartbeat must join again.
+        # If the configuration changed during the await, the next heartbeat must run join.sql again.
         self._joined = published is self._published

@@ -1,5 +1,6 @@
 -- Returns the ids of jobs with an expired lease, up to `limit` for each of `destinations`. While vacuum is blocked, the
--- sweep uses this for the destinations that the watermark excludes, to avoid reading other destinations' dead tuples.
+-- sweep uses this for the destinations that are too large for its saved list of unfinished jobs. Scanning only those
+-- destinations avoids reading the dead tuples of the others.
 --
 -- locks   None. still_expired.sql rechecks the rows.
 -- index   job_running, one range per destination.

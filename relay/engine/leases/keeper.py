@@ -15,11 +15,11 @@ _RENEW_BATCH_SIZE = 1000
 class LeaseKeeper:
     """Tracks and renews this replica's leases. There is one per job, and a newer claim replaces the older lease.
 
-    A lease is timed from just before its statement was sent, so it expires slightly earlier here than in the database.
-    `settling_tokens` returns the fencing tokens of the batch that is currently being settled.
+    A lease is timed from just before its claim or renewal was sent, so it expires slightly earlier here than in the
+    database. `settling_tokens` returns the fencing tokens of the batch that is currently being settled.
 
     The monotonic clock stops while the machine is suspended. Leases that predate the last clock jump therefore count as
-    expired until a renewal confirms them. `jumped_s` returns the time of that jump (see `DatabaseClock`).
+    expired until a renewal confirms them. `last_jump_s` returns the time of that jump (see `DatabaseClock`).
     """
 
     def __init__(

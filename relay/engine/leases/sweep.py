@@ -26,8 +26,8 @@ _RECLAIM_BATCH_SIZE = 200
 # Limits the expired leases read per destination, because they stay in memory until their jobs are reclaimed.
 _MAX_EXPIRED_LEASES = 1000
 _LANE_BATCH_SIZE = 1000
-# While vacuum is blocked, destinations that the watermark does not cover need a slow scan of job_running. The next such
-# scan waits this many times the scan's duration.
+# While vacuum is blocked, destinations that are missing from the saved list of unfinished jobs need a slow scan of
+# job_running. The pause after such a scan is this multiple of its duration.
 _FULL_PASS_FACTOR = 20
 
 
@@ -35,7 +35,10 @@ class SweptEngine(Protocol):
     """The methods of `relay.engine.engine.Engine` that the sweeper calls."""
 
     def prefix_templates(self) -> Sequence[Destination]:
-        """Returns default settings for destinations such as endpoints. The sweeper handles their leases, not lanes."""
+        """Returns default settings for destinations such as endpoints.
+
+        The sweeper reclaims the expired leases of these destinations, but does not repair their lanes.
+        """
 
     def wake(self, name: str) -> None:
         """Starts a claim for a destination, because a job may be due."""
@@ -50,8 +53,9 @@ class Sweeper:
     Each step returns the seconds until its next run, with jitter so that replicas do not sweep at the same time. Each
     step rereads `destinations` and `retention`, because a reload can change them.
 
-    While vacuum is blocked, the steps get the unfinished jobs from `host` to avoid reading dead index entries. The lane
-    scan is skipped if the latest full count, which checks every lane on behalf of all replicas, found none stranded.
+    While vacuum is blocked, the steps get the unfinished jobs from `host` to avoid reading dead index entries. One
+    replica periodically counts all unfinished jobs, and checks every lane as it does so. If that count found no stuck
+    lane, the sweeper skips its own scan of the lanes.
     """
 
     def __init__(
@@ -84,7 +88,7 @@ class Sweeper:
         self._next_full_scan_s = 0.0
 
     async def reclaim(self) -> float:
-        """Reclaims jobs that were found unlocked and with an expired lease by two steps at least 2 s apart.
+        """Reclaims a job once two checks, at least 2 s apart, have found its lease expired and its row unlocked.
 
         The delay avoids duplicate deliveries. While another session locks a job's row, the owner can neither renew the
         lease nor write the outcome, so it needs time to do that once the lock is released. The same applies after a
@@ -141,7 +145,8 @@ class Sweeper:
         # The listing may omit jobs newer than the lease duration, because their leases cannot have expired yet.
         if (listing := await self._host.list_unfinished(self._store.lease_s)) is None:
             return await self._store.expired_leases(self._all(), limit=_MAX_EXPIRED_LEASES)
-        # Also recheck the expired leases from the previous step, which may have come from a scan and not be listed.
+        # Also recheck the expired leases from the previous step. If an index scan found them, the listing may omit
+        # them.
         ids = {id_ for id_, _, _ in self._expired_s}
         ids.update(unfinished_jobs.expired_lease_ids(listing.jobs, self._destinations, limit=_MAX_EXPIRED_LEASES))
         excluded = [name for name in listing.excluded if name in self._destinations]

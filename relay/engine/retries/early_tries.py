@@ -17,8 +17,8 @@ _DELAY_FRACTION = 1 / 3
 _INITIAL_PERIOD_S, _MAX_INITIAL_DELAY_S = 720.0, 55.0
 _MAX_OUTAGE_DELAY_S = 300.0
 _TRIES_PER_MINUTE, _ALL_ENDPOINTS_TRIES_PER_MINUTE = 30, 300
-# The retry budget charged per second of Retry-After while other jobs are succeeding, because a Retry-After suspends
-# those jobs too.
+# While other jobs are succeeding, an early try costs this many tokens of the retry budget per second of the job's
+# Retry-After. Another Retry-After would suspend those jobs too.
 _COST_PER_HOLD_SECOND = 10
 
 
@@ -77,8 +77,8 @@ def add_early_try(
         return settlement
     delays_other_jobs = retry_after_s > 0 and since_delivery_s < failing_s
     if delays_other_jobs and since_delivery_s > wait_s:
-        # The first request after a Retry-After is the breaker's probe. With no deliveries in between, each failed early
-        # try would lengthen the breaker's backoff.
+        # Skip the early try, because the first request after a Retry-After is the circuit breaker's trial request. If
+        # no job is delivered between early tries, each failed try would lengthen the breaker's backoff.
         return settlement
 
     cost = math.ceil(_COST_PER_HOLD_SECOND * retry_after_s) if delays_other_jobs else 1

@@ -1,7 +1,7 @@
 """Rule 2: when a failing job is delivered, makes the retries with the same kind of failure due immediately. No I/O.
 
 A *recovery scan* reads a destination's waiting retries in pages, and *expedites* (makes due) every job that has been
-failing for no longer than a *maximum age*. That age is four times as long as the delivered job had been failing.
+failing for no longer than a *maximum age*. The maximum age is four times the duration of the delivered job's failures.
 """
 
 import math
@@ -16,11 +16,11 @@ from relay.rules.backoff import MIN_EARLY_DELAY_S
 ANY_KIND = "*"
 #: A job must have failed for this long for its delivery to indicate a recovery, rather than an isolated failure.
 MIN_OUTAGE_S = 30.0
-#: No more retries are expedited while this many are due. This limits the load on a receiver that fails again.
+#: A scan stops making retries due while this many are already due. This limits the load on a receiver that fails again.
 MAX_DUE_RETRIES = 256
 _MAX_AGE_FACTOR = 4
-# The minimum interval between scans, because each expedited job that succeeds requests another scan. A scan starts
-# sooner if it would more than double the maximum age.
+# The minimum interval between scans, because each retry that a scan makes due requests another scan when it succeeds. A
+# scan starts sooner if its maximum age (`max_ages_s`) is more than twice that of the previous scan.
 _SCAN_INTERVAL_S = 15.0
 _IDLE_EXPIRY_S = 600.0
 
@@ -30,8 +30,8 @@ class Outage:
     """A period in which every request to a destination has failed. Times are monotonic, in seconds."""
 
     since_s: float = math.inf
-    #: When a job may first have been left without an early try. From then on, even a short outage must expedite the
-    #: waiting retries when it ends.
+    #: The time of the first failure that may not have been given an early try (an extra retry). After such a failure,
+    #: the end of even a short outage must make the waiting retries due.
     uncovered_since_s: float = math.inf
 
     def on_failure(self, now_s: float, *, has_early_try: bool) -> None:
@@ -67,7 +67,7 @@ class RecoveryScan:
         self._is_full = self._has_recovery = False
 
     def on_recovered(self, kind: str, failing_s: float) -> None:
-        """Requests a scan, because a job was delivered after failing for `failing_s`, most recently with `kind`."""
+        """Requests a scan after the delivery of a job that failed for `failing_s`. `kind` is how it last failed."""
         self._next_max_ages_s[kind] = max(self._next_max_ages_s.get(kind, 0.0), _MAX_AGE_FACTOR * failing_s)
         self._has_recovery = True
 

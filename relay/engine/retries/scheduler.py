@@ -1,7 +1,8 @@
 """Schedules early tries (uncounted retries) for one database, and runs the "recover" loop that expedites retries.
 
-See early_tries.py for rule 1 and recovery.py for rule 2. A *legacy retry* is a retry scheduled by a release older than
-1.12, which did not record how the job failed.
+early_tries.py decides when a failed job is tried again, and recovery.py decides which retries to *expedite* (make due)
+after a receiver recovers. A *legacy retry* is a retry scheduled by a release older than 1.12, which did not record how
+the job failed.
 """
 
 import asyncio
@@ -26,7 +27,8 @@ from relay.rules.token_bucket import TokenBucket
 
 _PAGE_SIZE, _MAX_DESTINATIONS_PER_STEP = 1_000, 20
 _PAGE_INTERVAL_S = 0.05
-# How many retries scheduled by an older release are expedited initially. The rest follow when one of them succeeds.
+# Releases before 1.12 did not record how a job failed. Initially, only this many of their retries are made due. The
+# rest are made due when one of those succeeds.
 _MAX_LEGACY_RETRIES = 15
 _PRUNE_INTERVAL_S = 600.0
 
@@ -45,9 +47,10 @@ class RetryHistory:
     pruned_s: float = field(default_factory=time.monotonic)
 
     def restore_outages(self, database_name: str, ages_s: Mapping[str, float], queried_s: float) -> None:
-        """Replaces a database's outages with those stored in it, because other replicas may have served it meanwhile.
+        """Replaces this history's outages for a database with the outages that are stored in that database.
 
-        `ages_s` maps each failing destination to the age of its outage, according to a query sent at `queried_s`.
+        Other replicas may have served the database while this replica was disconnected. `ages_s` maps each failing
+        destination to the age of its outage, according to a query sent at `queried_s`.
         """
         self.outages[database_name] = {
             name: Outage(queried_s - age_s, queried_s - age_s) for name, age_s in ages_s.items()

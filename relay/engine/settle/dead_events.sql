@@ -1,8 +1,8 @@
 -- Writes one `relay.job.dead` event per destination for the jobs in `ids` that became dead in this transaction. The
 -- event contains the number of such jobs and up to 100 of their ids. Jobs that are themselves relay events are ignored.
 --
--- If `required` is true, the transaction fails when this event or a later one cannot be written. See
--- outbox.write_event.
+-- If `required` is true, the transaction fails if this event, or any later event in the same transaction, cannot be
+-- written. See outbox.write_event.
 --
 -- locks   None.
 -- index   job_pkey and attempt_pkey. IS TRUE stops the planner from scanning a whole dead-letter index instead.

@@ -79,7 +79,10 @@ class Settler:
         self._lingering, self._lingering_until_s = [], math.inf
 
     def put_unacked_claim(self, locked_by: str) -> None:
-        """Schedules the release of a claim whose result could not be read. The delay lets the claim commit first."""
+        """Schedules the release of the jobs in a claim whose result could not be read.
+
+        The release is delayed so that the claim can commit first.
+        """
         self._unacked_claims.append((time.monotonic() + _RETRY_S, locked_by))
 
     @property
@@ -98,7 +101,7 @@ class Settler:
         return {settlement.job.token for settlement in self._writing}
 
     def apply_backpressure(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
-        """Wraps a claim step so that it first waits, for up to 1 s, while over two batches of outcomes are queued.
+        """Wraps a claim step so that it first waits up to 1 s if more than two batches of outcomes are queued.
 
         Without this wait, queued outcomes would exhaust memory when the database is slower than the receivers.
         """
@@ -146,7 +149,8 @@ class Settler:
             self._queue.extendleft(settlement for piece in pieces for settlement in reversed(piece))
             self._writing = ()
             self._step_finished.set()
-        # Look up the jobs of unacknowledged claims last, so that a failure here cannot stop outcomes being written.
+        # Release the jobs of claims whose result was not read. This comes last, so that a failure here cannot prevent
+        # the outcomes from being written.
         if self._unacked_claims:
             await self._release_unacked_claims()
         if self._queue:

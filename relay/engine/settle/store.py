@@ -18,8 +18,9 @@ from relay.model.discard import Discard, DiscardedJob
 class SettleStore:
     """Writes the outcomes of jobs leased by `owner`, which ends their leases.
 
-    Endpoints store their health in their own table row. For them, `health_statements` returns one additional statement
-    for the settle transaction. That statement must return the columns `probe_in_s` and `recovered_s`.
+    A customer endpoint's health is stored in the endpoint's row. For endpoints, `health_statements` returns one
+    additional statement for the settle transaction. That statement must return the columns `probe_in_s` and
+    `recovered_s`.
     """
 
     def __init__(
@@ -42,8 +43,8 @@ class SettleStore:
         lease this replica has lost changes nothing and is omitted from the result.
 
         The lock timeout is 500 ms if `wait_for_locks` is true, and otherwise 20 ms. On a timeout, this method writes
-        nothing and raises one of `CONFLICT_ERRORS`. If `wait_for_locks` is true, it also fails in this way when a relay
-        event cannot be written.
+        nothing and raises one of `CONFLICT_ERRORS`. If `wait_for_locks` is true, the method fails in the same way if it
+        cannot write a relay event, such as `relay.job.dead`.
 
         A batch must not mix discards with other outcomes, because a single statement has to lock all rows in id order.
         """

@@ -1,5 +1,6 @@
--- Returns the jobs started by a claim or chained by a settle whose result this replica ran out of memory reading. The
--- jobs were never sent, and the caller releases them with settle.sql, so only the columns needed for that are returned.
+-- Finds the jobs that a claim or settle started, after this replica ran out of memory reading that statement's result.
+-- The jobs were never sent, so the caller makes them pending again with settle.sql. Only the columns needed for that
+-- are returned.
 --
 -- locks   None.
 -- index   A full scan of job_running, which contains only the jobs in flight.

@@ -1,4 +1,4 @@
-"""Scans the job indexes for the unfinished jobs that a new watermark must list.
+"""Scans the job indexes for all unfinished jobs, whose ids are stored with a new watermark (a saved scan position).
 
 Destinations with a large backlog are skipped, so the cost does not grow with the size of any backlog.
 """

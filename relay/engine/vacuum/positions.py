@@ -16,7 +16,8 @@ from relay.rules.cooldown import Cooldown
 
 #: The number of dead tuples at which using a watermark saves more than it costs.
 MIN_DEAD_TUPLES = 10_000
-# An older watermark is ignored, because resuming from it would read every job inserted since.
+# A watermark (saved scan position) older than this is ignored, because resuming from it would read every job inserted
+# since.
 _MAX_WATERMARK_AGE_S = 300.0
 _FULL_SCAN_INTERVAL_FACTOR = 200
 _MIN_FULL_SCAN_INTERVAL_S = 60.0
@@ -42,7 +43,7 @@ def advance_watermark(watermark: Watermark | None, snapshot: TransactionSnapshot
     if watermark is None or position < watermark.position:
         return Watermark(snapshot.at_s, snapshot.era, position, dict.fromkeys(snapshot.transactions))
     # PREPARE TRANSACTION changes a transaction's identifier, so a newly prepared transaction could be any of the
-    # transactions that appear to have ended. Give it the earliest of their positions.
+    # transactions that appear to have ended. Give it the earliest resume position of those transactions.
     prepared_position = resume_position(watermark, snapshot)
     began = {
         name: watermark.open.get(name, prepared_position if prepared else watermark.position)

@@ -1,4 +1,4 @@
--- Returns the unfinished jobs whose id is in `ids` or above `after`, up to the `limit` lowest. `ids` must have at most
+-- Returns up to `limit` unfinished jobs whose id is in `ids` or above `after`, lowest id first. `ids` must have at most
 -- `limit` elements.
 --
 -- Dead jobs that block their lane count as unfinished, and unrouted jobs do not. Customer endpoints and the

@@ -44,7 +44,7 @@ def count_by_destination(jobs: Iterable[UnfinishedJob], *, cap: int) -> dict[str
 
 
 def blocking_head_ids(jobs: Iterable[UnfinishedJob], *, limit: int) -> list[int]:
-    """Returns the id of the first job in each lane with several jobs, limited to the `limit` lowest per destination."""
+    """Returns the first job id of each lane that has several jobs. Keeps the lowest `limit` ids per destination."""
     heads = _by_destination(first for first, *others in _lanes(jobs).values() if others)
     return [job.id for destination_heads in heads.values() for job in destination_heads[:limit]]
 

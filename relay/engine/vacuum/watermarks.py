@@ -66,7 +66,8 @@ async def first_pending(
         "destinations": [previous.destination for previous in earlier],
         "priorities": [previous.priority for previous in earlier],
         "retries": [previous.retries for previous in earlier],
-        # A `run_at` before EARLIEST is read as EARLIEST, so such a range must be scanned from its start.
+        # A `run_at` before EARLIEST is read as EARLIEST, so the real position is unknown. Scan that job's index range
+        # from its start.
         "after_run_at": [
             None if previous.before.run_at == EARLIEST else previous.before.run_at for previous in earlier
         ],
