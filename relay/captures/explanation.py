@@ -23,9 +23,11 @@ from relay.text.escaping import printable, printable_sql
 from relay.text.messages import Advice, Message, format_message
 from relay.text.times import format_time
 
-# The advice at the end of the message from outbox.capture_size_warning. It is split off and shown as the remedy.
+# The SQL function outbox.capture_size_warning ends its message with this advice, which is shown separately as the
+# remedy.
 _SPLIT_TABLE = "keep columns that are large and not sent in another table"
-# Capturing a table again replaces all its options, so omitting `columns` would start sending the excluded columns.
+# The advice says "the same options" because capturing again replaces all of them. Omitting `columns`, for example,
+# would start sending the excluded columns.
 _RECAPTURE = "capture the table again with the same options"
 
 
@@ -142,7 +144,7 @@ def catalog_warnings(table: str, warnings: CaptureWarnings) -> Iterator[CaptureP
 
 
 def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
-    """Yields a warning if the table was truncated and that was not dismissed, regardless of its subscribers."""
+    """Yields a warning about a TRUNCATE of the table until it is dismissed, whatever destinations subscribe."""
     if capture.truncated_at is not None:
         cause = f"{capture.table} was truncated at {format_time(capture.truncated_at)}, which produces no delete events"
         remedy = (

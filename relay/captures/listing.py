@@ -12,9 +12,9 @@ from relay.model.captures import ERROR_DESTINATION, EVENTS, Capture, CaptureDefi
 from relay.text.counts import pluralize
 from relay.text.messages import Advice
 
-#: The count of jobs at the destination capture-fault (rows that could not be captured) is capped at this number.
+#: The cap when counting the jobs for rows that could not be captured. Their destination is `capture-fault`.
 FAULTY_JOBS_CAP = 1_000
-# Events whose payload omits the row are counted among only this many of the newest jobs, because no index covers them.
+# How many of the newest jobs to search for events whose payload omits the row. No index covers such events.
 _NEWEST_JOBS = 10_000
 
 
@@ -93,7 +93,7 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
 
 
 async def defined_captures(database: Database) -> list[Capture]:
-    """Returns the captures with only the problems that the role outbox_producer can read.
+    """Returns all captures, but lists only those problems that the role outbox_producer is allowed to see.
 
     These are the problems derived from the system catalog, and the TRUNCATE warning.
     """

@@ -42,7 +42,7 @@ def stale_copy_advice(capture: Capture, stale: Sequence[Subscriber]) -> Advice:
     unfinished = {each.destination for each in capture.snapshots or () if each.finished_at is None}
     steps = [f"run `{snapshot_command(table, each.name)} --abort`" for each in stale if each.name in unfinished]
     steps += [
-        # Otherwise, a job from before the TRUNCATE could restore its row in the emptied copy.
+        # Without this wait, a job from before the TRUNCATE could put its row back into the emptied copy.
         "wait until the table's earlier jobs are delivered",
         f"empty the table's copy in {names} (a snapshot alone deletes nothing)",
     ]

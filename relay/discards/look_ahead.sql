@@ -1,6 +1,6 @@
--- The supersede check: returns one destination's claimed but unsent jobs, each followed by up to `batch_size` jobs of
--- its lane, starting at `from_id`. The columns match LaneJob in relay/model/discard.py. The claimed job is reported as
--- waiting.
+-- Reads the jobs that may supersede one destination's claimed but unsent jobs. Returns each claimed job, followed by up
+-- to `batch_size` later jobs of the same entity (its lane), starting at `from_id`. The columns match LaneJob in
+-- relay/model/discard.py. The claimed job is reported as waiting.
 --
 -- Timestamps are subtracted as epoch seconds, because PostgreSQL before 17 cannot subtract an infinite timestamp.
 --

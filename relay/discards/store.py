@@ -24,16 +24,17 @@ _LANES_PER_BATCH = 100
 
 
 class LaneRead(NamedTuple):
-    """A pending supersede check: a claimed but unsent job, and the id at which to continue reading its lane."""
+    """A claimed job that is being checked for a newer version, and the id at which the scan of its lane continues."""
 
     job: Job
     from_id: int
 
 
 class LaneReadResult(NamedTuple):
-    """The result of a supersede check. `discard` is set if the claimed job should be discarded.
+    """The result of checking a claimed job for a newer version.
 
-    If `from_id` is set, the check is not finished, and continues at that id.
+    `discard` is set if the claimed job should be discarded. If `from_id` is set, the check is not finished, and
+    continues at that id.
     """
 
     discard: Discard | None
@@ -75,7 +76,8 @@ class DiscardStore:
             # Keep reading: the job that decides whether the claimed job is superseded may lie beyond this batch.
             if len(later) == batch_size and len(remaining) <= (1 if job.id in decisions else 0):
                 next_id = min(remaining, default=later[-1])
-                # Continue only after progress, or jobs locked by another session would be read again forever.
+                # Continue only if the cursor advanced or a job was discarded. Otherwise, jobs that another session has
+                # locked would be reread forever.
                 if next_id > from_id or not discarded_ids.isdisjoint(later):
                     return LaneReadResult(None, next_id)
             return LaneReadResult(decisions.get(job.id), None)
@@ -116,8 +118,8 @@ class DiscardStore:
         """Returns the discard decisions for these lanes, by job id.
 
         A job that the destination's filter rejects cannot supersede others. To read few payloads, the filter is first
-        evaluated only for the superseding jobs. If it rejects one, it is also evaluated for the jobs that would be
-        superseded.
+        evaluated only for the superseding jobs. If the filter rejects one of them, the filter is also evaluated for the
+        jobs that would be superseded.
         """
         evaluated, rejected = set[int](), set[int]()
         while True:

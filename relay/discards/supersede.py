@@ -17,8 +17,9 @@ _LANES_PER_BATCH = 200
 class Superseder:
     """The "supersede" loop. Calls `on_checked` with each job and its `Discard`, or None if the job should be sent.
 
-    A claimed job stays queued here until all later versions except the newest have been discarded, so a lane needs only
-    one request regardless of its length. Destinations, and the lanes of each destination, are served round-robin.
+    A claimed job stays queued here until all later versions except the newest have been discarded. An entity therefore
+    needs only one request, however many versions are waiting. Destinations, and the lanes of each destination, are
+    served round-robin.
     """
 
     def __init__(self, discards: DiscardStore, *, on_checked: Callable[[Job, Discard | None], None]) -> None:

@@ -1,4 +1,4 @@
--- Tries to take the lock that allows this replica to start a full count of the backlog; see sample_lock.sql.
+-- Tries to take the lock that allows this replica to start an uncapped count of the backlog; see sample_lock.sql.
 --
 -- `stamp` is a change token: it changes whenever a job is inserted, updated or deleted. It is null if the server
 -- collects no statistics. The sequences reflect a new job or operator action immediately. The table statistics reflect

@@ -14,16 +14,18 @@ from relay.rules.diagnosis.backlog import BacklogCount, extrapolate_count
 
 #: Counting fewer jobs than this is cheap, so such a count is repeated even if the job table appears unchanged.
 MIN_JOBS_TO_REUSE = 500
-# No new count starts while another replica has stored the progress of its count within this time.
+# A replica does not start a backlog count if another replica has stored a partial count within this many seconds.
 _COUNT_LEASE_S = 60.0
-# Other loops rely on the count for only this long after it was read, so that a failing sampler cannot stall them.
+# Other loops use the backlog count to skip scans, but only for this long after it was read. Otherwise a failing sampler
+# could make them skip their scans forever.
 _MAX_READ_AGE_S = 30.0
 
 
 class SharedCount:
     """Reads the backlog count stored in outbox.backlog, and recounts when it is this replica's turn.
 
-    Each count is stored with its duration, so the limit of 2% of the time applies across replicas and restarts.
+    Counting may take at most 2% of the elapsed time. Each count is stored with its duration, so that this limit applies
+    across replicas and restarts.
     """
 
     def __init__(self, database: Database) -> None:
@@ -46,8 +48,8 @@ class SharedCount:
         return self._counter is not None
 
     def rules_out_stranded(self) -> bool:
-        """Whether a recent count covered all lanes and found none stranded (blocked with no earlier job)."""
-        # Allow four times the usual age: while only endpoint jobs are waiting, the count is read that much less often.
+        """Whether a recent count covered all entities, and found no job that is blocked with no job ahead of it."""
+        # Accept an older count, because it is read four times less often while only endpoint jobs are waiting.
         return self.count is not None and self.count.stranded == 0 and self._was_read(4 * _MAX_READ_AGE_S)
 
     def has_only_scheduled(self, name: str) -> bool:
@@ -67,8 +69,8 @@ class SharedCount:
     async def refresh(self, *, every_s: float, for_s: float) -> None:
         """Reads the stored count, and spends up to about `for_s` seconds on a new count if one is due or in progress.
 
-        A new count starts if the last one is `every_s` old, the limit of 2% of the time allows it, and no other replica
-        is counting.
+        A new count starts if the last one is `every_s` old, counting stays within 2% of the elapsed time, and no other
+        replica is counting.
         """
         until_s = time.monotonic() + for_s
         try:
@@ -80,16 +82,20 @@ class SharedCount:
         except STATEMENT_TIMEOUT_ERRORS:
             if self._counter is None:
                 raise
-            # Store the partial count: it is a valid lower bound, and its duration must count toward the time limit.
+            # Store the partial count: it is a valid lower bound, and the time spent must count toward the 2% limit.
             async with self._database.transaction() as transaction:
                 await self._store(transaction, self._counter, has_ended=True)
 
     async def _begin(self, transaction: Transaction, every_s: float) -> None:
-        """Reads the stored count. If it is due and the lock is free, extrapolates it or starts a new count."""
+        """Reads the stored count, and starts a new count if one is due and the advisory lock is free.
+
+        If no job is due and none has changed, a large count is extrapolated instead of being repeated.
+        """
         [(locked, self._stamp)] = await transaction.fetch("backlog_lock", {})
         last = self._stored = backlog.deserialize(await transaction.fetch("backlog", {}))
         self._read_s = time.monotonic()
-        # Do not reset `is_unchanged` earlier: a discard scan would start if it saw False during the queries above.
+        # `is_unchanged` keeps its old value during the queries above, because a temporary False would start a needless
+        # scan for jobs to discard.
         idle_stamp = last.stamp if last and last.is_idle and last.jobs >= MIN_JOBS_TO_REUSE else None
         self.is_unchanged = self._stamp is not None and self._stamp == idle_stamp
         if not locked or (last and not _is_due(last, every_s)):

@@ -30,8 +30,8 @@ async def prune_jobs(
 ) -> DeletedBatch:
     """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
 
-    If `destinations` is not empty, scans the next `limit` finished jobs of all destinations, and deletes only the jobs
-    of the given destinations. The result then counts the scanned jobs rather than the deleted ones.
+    If `destinations` is not empty, the next `limit` finished jobs of any destination are scanned, but only the jobs of
+    `destinations` are deleted. The result then counts the scanned jobs, not the deleted jobs.
     """
     statement = "prune_destination_jobs" if destinations else "prune_jobs"
     return (await _run_prune(database, statement, age_s, limit, after, destinations)).into(DeletedBatch)

@@ -1,4 +1,4 @@
-"""Produces the gauge relay.topic.failing, which reports the topics that findings identify as failing."""
+"""Produces the gauge relay.topic.failing from the diagnosed problems (findings) that name a failing topic."""
 
 import math
 import time
@@ -12,7 +12,7 @@ from relay.telemetry.counters import Gauge
 
 
 class TopicGauges:
-    """Derives the gauges from the findings, so that an alert and `relay status` cannot disagree."""
+    """Derives the failing-topic gauges from the diagnosis that `relay status` shows, so that alerts agree with it."""
 
     def __init__(self, read: Callable[[], Awaitable[Sequence[Finding] | None]]) -> None:
         self._read = read
@@ -35,7 +35,7 @@ class TopicGauges:
 
 
 def _has_failures(sample: Sequence[Gauge]) -> bool:
-    """Whether a destination is failing or has retries, and has enough jobs for a finding to report their topics."""
+    """Whether any destination is failing or retrying, with enough jobs for the diagnosis to name a failing topic."""
     jobs = Counter[str]()
     for gauge in sample:
         if gauge.name in {"relay.backlog.retrying", "relay.backlog.due"}:

@@ -1,4 +1,4 @@
-"""Reads the findings (diagnosed problems) for the sampler, which uses them for failing topics and for incidents."""
+"""Reads the diagnosed problems (findings), which the gauge sampler uses to report failing topics and incidents."""
 
 import contextlib
 import math
@@ -31,7 +31,7 @@ class IncidentHints:
 
 
 class FindingsReader:
-    """Reads the findings and checks incidents only if the sample suggests a problem, which saves queries otherwise."""
+    """Reads the diagnosed problems and updates incidents. To save queries, it runs only if the gauges show trouble."""
 
     def __init__(self, database: Database, tracker: IncidentTracker | None) -> None:
         self._database, self._tracker = database, tracker
@@ -55,7 +55,7 @@ class FindingsReader:
         return None
 
     async def check_incidents(self, sample: Sequence[Gauge], *, every_s: float, before_sleep: bool) -> None:
-        """Runs an incident check if the sample just taken shows the need, and no replica has run one recently."""
+        """Updates the incidents if the latest gauge sample calls for a check and no replica has run one recently."""
         hints, self._hints = self._hints, None
         period_s = SAMPLES_PER_READ * every_s
         if not (hints and self._tracker and self._is_tracking) or time.monotonic() - self._failed_s < period_s:

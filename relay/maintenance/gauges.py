@@ -49,7 +49,8 @@ from relay.telemetry.counters import Counters, Gauge
 from relay.telemetry.instruments import LANE_BLOCK_REASONS
 
 # Caps on a sample's job counts. Each destination is counted up to COUNT_CAP. With many destinations, the cap is lowered
-# to keep the total below TOTAL_COUNT_CAP, but not below MIN_COUNT_CAP. Larger numbers come from the full count.
+# to keep the total below TOTAL_COUNT_CAP, but not below MIN_COUNT_CAP. Larger numbers come from the separate, uncapped
+# count in `relay.maintenance.counting`.
 COUNT_CAP = 5_000
 TOTAL_COUNT_CAP = 40_000
 MIN_COUNT_CAP = 100
@@ -58,11 +59,11 @@ BLOCKED_JOBS_CAP = 100
 MAX_LANES = 500
 # While the database is idle, the sample interval is multiplied by this factor.
 _IDLE_FACTOR = 6
-# The factor for the sample interval while only endpoint jobs are waiting. With many endpoints that is always the case,
-# and counts as idle, but the charts still need a sample every minute.
+# While only endpoint jobs are waiting, the sample interval is multiplied by this factor. A database with many endpoints
+# always has such jobs and still counts as idle, but its charts need a sample every minute.
 _ENDPOINTS_FACTOR = 4
-# A full count is suspended after this many seconds, so that it does not delay the gauges and the watermark. The last
-# count before the database sleeps gets the longer budget.
+# The uncapped count of the backlog pauses after this many seconds, so that it does not delay the next sample. The
+# second value applies to the last count before the database sleeps.
 _COUNT_BUDGET_S, _FINAL_COUNT_BUDGET_S = 2.0, 30.0
 # A job that is overdue by this long is considered late, rather than part of normal processing.
 _LATE_S = 60.0
@@ -80,8 +81,8 @@ class Sampler:
     While a long transaction blocks vacuum, each sample stores a watermark (`relay.maintenance.watermark`), so that the
     next sample can skip the dead tuples.
 
-    While there are jobs, a full count of the backlog precedes the sample, as often as its time limit allows. While that
-    count is known to be current, the sample itself counts only a few jobs.
+    While there are jobs, an uncapped count of the backlog runs before the sample, as often as the limit on counting
+    time allows. While that count is known to be current, the sample itself counts only a few jobs.
 
     An advisory lock lets only one replica take a sample, so the database does this work once per interval, regardless
     of the number of replicas and metrics scrapes. Each step also writes this replica's attempt counts to
@@ -115,13 +116,14 @@ class Sampler:
         self._watermark_updater = WatermarkUpdater()
         self._expected_migrations = known_migrations()
         self._taken_s = time.monotonic()
-        #: The full count of the backlog. Other loops also use it to skip scans that would find nothing.
+        #: The uncapped count of the backlog. Other loops also use it to skip scans that would find nothing.
         self.shared_count = SharedCount(database)
-        #: The job table's dead tuples while vacuum is blocked, otherwise 0. None before the first sample.
+        #: The number of dead tuples in the job table while vacuum is blocked, otherwise 0. None before the first
+        #: sample.
         self.unremovable_rows: float | None = None
         #: The latest sample; empty before the first one.
         self.gauges: list[Gauge] = []
-        #: The watermark stored with the latest sample. None unless a long transaction blocks vacuum.
+        #: The saved position that lets scans skip dead tuples. None unless a long transaction blocks vacuum.
         self.watermark: Watermark | None = None
         #: How the database's schema compares with this version's, as of the last step; None before the first one.
         self.schema: SchemaComparison | None = None
@@ -142,14 +144,14 @@ class Sampler:
         await self._count_and_sample(renew=True)
 
     async def flush(self) -> None:
-        """Writes the remaining attempt counts at shutdown. Skips the full count, which would take too long."""
+        """Writes the remaining attempt counts at shutdown. Does not recount the backlog, which is too slow."""
         if self.age_s >= self._idle_factor() * self._every_s():
             await self._sample()
 
     async def _count_and_sample(self, *, renew: bool = False) -> None:
-        """Refreshes the full count if the last sample showed jobs, and then samples.
+        """Refreshes the uncapped backlog count if the last sample showed jobs, and then samples the gauges.
 
-        If the last sample showed no jobs but the new one hits a count cap, a full count and a second sample follow.
+        If the last sample showed no jobs but the new sample hits a cap, counts the backlog and samples again.
         """
         had_jobs, for_s = _has_jobs(self.gauges), _FINAL_COUNT_BUDGET_S if renew else _COUNT_BUDGET_S
         if not had_jobs:
@@ -166,7 +168,7 @@ class Sampler:
         await self.check_incidents(before_sleep=renew)
 
     async def check_incidents(self, *, before_sleep: bool) -> None:
-        """Opens and closes incidents, if the sample that this replica has just taken shows the need for a check."""
+        """Opens and closes incidents, if the gauge sample that this replica has just taken calls for a check."""
         await self._findings.check_incidents(self.gauges, every_s=self._every_s(), before_sleep=before_sleep)
 
     def _idle_factor(self) -> int:
@@ -202,7 +204,7 @@ class Sampler:
                 latest, backlog = [(0.0, gauges)], _backlog(gauges)
             elif is_due and latest:
                 await self._read_vacuum(transaction)
-            # A forced sample precedes sleep, and the schema is compared anyway when the database wakes.
+            # Skip the schema check in the forced sample before sleep, because waking checks the schema anyway.
             if not renew:
                 applied = await transaction.fetch("migrations", {})
                 self.schema = await add_problems(
@@ -221,7 +223,8 @@ class Sampler:
     async def _read_vacuum(self, transaction: Transaction) -> tuple[Row, bool]:
         """Returns the row of vacuum.sql, and whether a long transaction blocks vacuum.
 
-        Sets `unremovable_rows` immediately, because claims need it most when the rest of the sample fails.
+        Sets `unremovable_rows` immediately, so that claims get the value even if the rest of the sample fails. That is
+        when they need it most.
         """
         [vacuum] = await transaction.fetch("vacuum", {})
         is_vacuum_blocked = vacuum.lasting and vacuum.dead_rows >= MIN_DEAD_TUPLES
@@ -264,7 +267,7 @@ class Sampler:
 
 
 def cap_per_destination(registered: int) -> int:
-    """Returns the cap on each destination's job counts. It falls as `registered` grows, to bound a sample's cost."""
+    """Returns the cap on each destination's job counts. More `registered` destinations lower it, to bound the cost."""
     return min(COUNT_CAP, per_destination(TOTAL_COUNT_CAP, registered, minimum=MIN_COUNT_CAP))
 
 
@@ -408,8 +411,8 @@ async def _destinations_with_only_poison_due(
 ) -> set[str]:
     """Returns the non-failing destinations whose due jobs are all retries of poison jobs (jobs that always fail).
 
-    These jobs are either all early tries (uncounted retries), or all retries behind a circuit breaker that only poison
-    jobs have opened.
+    A destination qualifies in two cases: all its due jobs are early tries (extra retries that do not count as
+    attempts), or all are retries and only poison jobs have opened its circuit breaker.
     """
     counts = {
         row.name: count.for_destination(row.name)
@@ -423,16 +426,17 @@ async def _destinations_with_only_poison_due(
 
 
 def _urgency_gauges(status: DestinationStatus, count: JobCounts, *, only_poison: bool) -> list[Gauge]:
-    """Returns the gauge for the backlog age excluding low-priority and poison jobs, if it may differ from the age.
+    """Returns the gauge relay.backlog.urgent_age: the backlog age without low-priority and poison jobs.
 
-    The gauge is stored even if it is 0, because a missing value defaults to the overall backlog age.
+    There is no gauge unless the backlog is shrinking or only poison jobs are due. A value of 0 is stored too, because a
+    missing gauge defaults to the overall backlog age.
     """
     age_s = 0.0 if only_poison else urgent_age_s(count, status.done_per_s)
     return [] if age_s is None else [Gauge("relay.backlog.urgent_age", status.name, "", age_s)]
 
 
 def _counted_lane_gauges(status: DestinationStatus, count: JobCounts) -> list[Gauge]:
-    """Returns the same blocked-lane gauges as `_lane_gauges`, but computed from a full count."""
+    """Returns the same blocked-lane gauges as `_lane_gauges`, but computed from the uncapped backlog count."""
     by_reason: dict[str, list[BlockedLanes]] = {}
     for why, (lanes, behind, age_s) in count.held.items():
         reason = "paused" if status.paused_why is not None and why != "dead" else why
@@ -442,7 +446,7 @@ def _counted_lane_gauges(status: DestinationStatus, count: JobCounts) -> list[Ga
 
 
 def _lane_gauges(lanes: Sequence[WaitingLane]) -> list[Gauge]:
-    """Returns gauges for the lanes whose waiting jobs are blocked, summed by destination and reason."""
+    """Returns gauges for the entities whose job queue (lane) is blocked, summed by destination and reason."""
     by_reason: dict[tuple[str, str], list[BlockedLanes]] = {}
     for lane in lanes:
         if lane.behind and lane.why in LANE_BLOCK_REASONS:

@@ -26,7 +26,7 @@ _IDLE_FACTOR = 12
 _DEAD_BATCH_SIZE = 100
 # Deletion restarts from the oldest row at this interval, to pick up rows that were locked or committed late.
 _RESTART_S = 600.0
-# The interval between scans for the stored responses of deleted jobs. A scan reads every attempt and rarely finds any.
+# How often to scan for stored responses whose job was deleted. A scan reads every attempt and rarely finds one.
 _ORPHAN_SCAN_S = 3_600.0
 
 
@@ -37,8 +37,8 @@ class _Delete(Protocol):
 class _Deletion:
     """Deletes one kind of row in batches, oldest first, and keeps a cursor between batches.
 
-    If `restarts` is true, the cursor is periodically reset to the oldest row. `covered_s` is the time span between the
-    timestamps at which the last batch started and ended, or infinity if that batch was not full.
+    If `restarts` is true, the cursor is periodically reset to the oldest row. `covered_s` is how many seconds the last
+    batch advanced the cursor (a row timestamp), or infinity if that batch was not full.
     """
 
     def __init__(self, delete: _Delete, age_s: float, batch_size: int, *, restarts: bool = True) -> None:
@@ -131,7 +131,8 @@ class Pruner:
         self._deletions = (
             _Deletion(delete_jobs, retention.done_s, retention.batch),
             _Deletion(partial(prune_attempts, self._database), retention.attempt_s, retention.batch),
-            # Per-destination deletions never restart, because they would rescan all jobs that other destinations keep.
+            # Per-destination deletions never reset their cursor, because they would then rescan all the jobs that other
+            # destinations still retain.
             *(
                 _Deletion(partial(delete_jobs, destinations=names), age_s, retention.batch, restarts=False)
                 for age_s, names in names_by_age.items()

@@ -10,8 +10,8 @@ from relay.telemetry import event
 
 # Jobs per step. Kept small, because routing can turn each job into one row per subscriber.
 _BATCH_SIZE = 200
-# How long and how often to keep polling after routing a job. An open transaction may have inserted a later job of the
-# same entity, and INSERT resumes routing an entity's jobs only once none of them is waiting for this loop.
+# How long and how often to keep polling after routing a job. The INSERT trigger leaves a new job to this loop while an
+# earlier job of the same entity is unrouted, and a transaction that is still open may have inserted such a job.
 _WATCH_S = 5.0
 _WATCH_POLL_S = 0.1
 # The polling interval while a row lock or a backfill prevents the remaining jobs from being routed.

@@ -1,4 +1,4 @@
--- Returns several inputs of a sample in one statement, to save round trips:
+-- Returns several values that the gauge sampler needs, in one statement to save round trips:
 --   * the number of registered destinations;
 --   * `compared`: whether any live replica has configuration fingerprints for fingerprints.sql to compare;
 --   * the timer gauges, with the count capped at `cap`;

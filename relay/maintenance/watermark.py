@@ -1,7 +1,7 @@
-"""Advances the sample's watermark, which the gauges, the sweep and `relay status` use to find unfinished jobs.
+"""Advances the watermark, a saved list of unfinished jobs that the gauges, the sweep and `relay status` read.
 
-A watermark contains the ids of the unfinished jobs, and the id after which newer jobs begin. While a long transaction
-blocks vacuum, it lets readers avoid scanning the dead tuples.
+The watermark is stored with each gauge sample. It contains the ids of the unfinished jobs, and the id after which newer
+jobs begin. While a long transaction blocks vacuum, it lets readers avoid scanning the dead tuples.
 """
 
 import time
@@ -44,7 +44,7 @@ class WatermarkUpdater:
             and not is_due
         ):
             listing = await watermarks.list_unfinished(transaction, previous.ids, after, previous.left_out)
-        # After a failed full scan, wait until the next one is due. Sampling continues without a listing meanwhile.
+        # After a failed full scan, wait until the next is due. Until then, samples have no list of unfinished jobs.
         if listing is None and (is_due or not self._has_failed):
             listing = await self._run_full_scan(transaction, position)
         if listing is None:

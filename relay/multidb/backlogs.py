@@ -9,11 +9,11 @@ from relay.multidb.queue import SharedQueue
 from relay.multidb.server_limits import Permits
 from relay.multidb.waitlist import WAKE_TIMEOUT_S, Waitlist
 
-# A database whose last claim took longer than this goes into the `slow` claim order, so it cannot delay fast databases.
+# A database whose last claim took longer than this waits in the `slow` queue, so that it cannot delay fast databases.
 FAST_CLAIM_S = 0.1
 _SLOW_S = 0.5
-# Bounds on the interval between checks of a non-empty waitlist. Within these bounds, the check runs when flow control
-# next allows a request.
+# Bounds on how often to check whether a database that is waiting for this destination can be woken. Within these
+# bounds, the check runs when flow control next allows a request.
 _MIN_WAKE_DELAY_S, _MAX_WAKE_DELAY_S = 0.25, 1.0
 
 
@@ -46,25 +46,25 @@ class DestinationBacklogs:
         self._waitlist_timer: asyncio.TimerHandle | None = None
 
     def order_for(self, database: str) -> ClaimOrder | None:
-        """Returns the claim order (`fast` or `slow`) that contains the database, or None if it has no backlog."""
+        """Returns the queue (`fast` or `slow`) in which the database waits to claim, or None if it has no backlog."""
         return self.fast if database in self.fast else self.slow if database in self.slow else None
 
     def leave(self, database: str) -> None:
-        """Removes a database from both claim orders, and from `retries`. It stays on the waitlist."""
+        """Removes a database from the `fast`, `slow` and `retries` queues, but not from `waitlist`."""
         self.fast.leave(database)
         self.slow.leave(database)
         self.retries.pop(database, None)
 
     def publish(self) -> None:
-        """Sets the queue's backlog flags. While a flag is set, the queue requests a claim when a slot is free."""
+        """Tells the destination queue whether any database has a backlog, so that a free slot triggers a claim."""
         self.queue.set_backlog(backlog=bool(self.fast or self.slow), retry_backlog=bool(self.retries))
 
     def is_barred(self, database: str, now_s: float) -> bool:
-        """Whether the database must not claim, because this destination would then tie up all its server's permits.
+        """Whether the database must not claim, so that one destination cannot tie up all of a server's awake databases.
 
-        A request in flight keeps its database awake, and may hang. The server's last awake permit is therefore reserved
-        for other destinations, unless this destination has responded recently and has just woken the database from its
-        waitlist.
+        Only a limited number of databases per server may be awake, and a hanging request keeps its database awake. The
+        last place is therefore reserved for other destinations. The exception is a database that this destination has
+        just woken, provided that the destination has responded recently.
         """
         if not self._needs_last_permit(database):
             return False
@@ -90,7 +90,7 @@ class DestinationBacklogs:
         )
 
     def wake_waitlisted(self) -> None:
-        """Wakes as many waitlisted databases as the destination has capacity for, and schedules the next check."""
+        """Wakes as many waiting databases as the destination has capacity for, and schedules the next check."""
         now_s = time.monotonic()
         if not self.queue.allocation.is_waiting:
             has_competitors = bool(self.fast.waiting(now_s) or self.slow.waiting(now_s) or self.retries)
@@ -122,7 +122,7 @@ class DestinationBacklogs:
         self.wake_waitlisted()
 
     def grant_turns(self, requester: str | None = None) -> None:
-        """Gives a turn to the first database in each claim order, and wakes that database unless it is `requester`."""
+        """Lets the first database in each queue (`fast` and `slow`) claim, and wakes it unless it is `requester`."""
         now_s = time.monotonic()
         for order in (self.fast, self.slow):
             if (database := order.next_turn(now_s)) is not None and database != requester:
@@ -141,7 +141,7 @@ class DestinationBacklogs:
     def _set_turn_timer(self, at_s: float, now_s: float) -> None:
         if self._turn_timer is not None:
             self._turn_timer.cancel()
-        # The event loop's timers may be a millisecond early.
+        # Add 2 ms, because the event loop's timers may fire a millisecond early.
         self._turn_timer, self._turn_timer_s = (
             asyncio.get_running_loop().call_later(at_s - now_s + 0.002, self._on_turn_expired),
             at_s,

@@ -1,4 +1,4 @@
-"""Sends wake requests while a CLI command changes a database, because replicas do not see changes while it sleeps."""
+"""Sends wake requests during a CLI command, because replicas do not notice changes to a sleeping database."""
 
 import asyncio
 import contextlib
@@ -13,8 +13,8 @@ from relay.tasks import cancel
 if TYPE_CHECKING:
     from relay.multidb.wake_client import WakeFailure
 
-# The interval between wake requests during a command. A long command makes jobs due in batches, and a snapshot even
-# waits for their delivery.
+# The interval between wake requests during a command. One request at the end is not enough: a long command makes jobs
+# due in batches, and a table snapshot even waits for their delivery.
 _EVERY_S = 1.0
 
 

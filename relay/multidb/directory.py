@@ -122,8 +122,8 @@ class Directory:
             return {"": settings.database}
         named = databases.named_sections(settings.database, settings.databases)
         rows = [row for row in self._rows.values() if row.name not in named]
-        # Without `base_dsn`, listed databases derive their address from `dsn`. A changed `dsn` may be a mistake, so it
-        # is applied to them only after the list query has succeeded with the new value.
+        # Without `base_dsn`, listed databases derive their address from `dsn`. A changed `dsn` may be a mistake, so
+        # they keep the old value until the list query has succeeded with the new one.
         section = settings.databases.listed if settings.databases.listed.base_dsn else self._read_with
         return named | databases.listed_sections(settings.database, section, rows)
 

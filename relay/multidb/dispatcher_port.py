@@ -7,7 +7,7 @@ backlog fills the slots, and its jobs get every second slot that becomes free.
 Claims do not reserve capacity, so concurrent claims may return more jobs than can start soon. The destination's queue
 accepts a surplus of at most one claim's size, and the remaining jobs are released.
 
-A database that may not claim at all (`DestinationBacklogs.is_barred`) joins the destination's waitlist instead
+A database that may not claim at all (`DestinationBacklogs.is_barred`) waits until the destination wakes it
 (`relay.multidb.waitlist`).
 """
 
@@ -43,7 +43,7 @@ class DatabaseDispatcherPort:
         scheduler.attach(database, wake)
 
     def capacity(self, name: str) -> Capacity:
-        """Returns how many jobs this database may claim for a destination. If none, it is woken when its turn comes."""
+        """Returns how many jobs this database may claim for a destination. If 0, it is woken once it may claim."""
         if self._stopping:
             return _NO_CAPACITY
         now_s, database = time.monotonic(), self._database
@@ -74,7 +74,10 @@ class DatabaseDispatcherPort:
         return capacity
 
     def accept(self, jobs: Sequence[Job]) -> None:
-        """Queues claimed jobs and releases any that no longer fit. Chained jobs (the next in their lane) always fit."""
+        """Queues claimed jobs, and releases those for which the destination no longer has room.
+
+        A chained job (one that was started when its entity's previous job finished) is always queued.
+        """
         if not jobs:
             return
         now_s, queues = time.monotonic(), self._dispatcher.queues
@@ -113,7 +116,7 @@ class DatabaseDispatcherPort:
         self._dispatcher.accept(regular)
 
     def report_backlog(self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None) -> None:
-        """Records the end of a claim, and passes the turn to the next database. See `Dispatcher.report_backlog`."""
+        """Records the end of a claim, and lets the next database claim. See `Dispatcher.report_backlog`."""
         now_s, database = time.monotonic(), self._database
         backlogs = self._scheduler.backlogs(name)
         has_more = has_more or name in self._overbooked
@@ -127,7 +130,7 @@ class DatabaseDispatcherPort:
             backlogs.retries[database] = None
         self._dispatcher.report_backlog(name, has_more=has_more, has_retries=has_retries, limit=limit)
         backlogs.publish()
-        # Skip the next database's turn if its claim would be futile: the payload budget is exhausted, or
+        # Do not let the next database claim if its claim would be futile: the payload budget is exhausted, or
         # `max_in_flight_total` applies and no slot has been freed since this claim began.
         queue = backlogs.queue
         is_futile = queue.destination.max_in_flight_total is not None and queue.flow.last_progress_s < self._began_s
@@ -142,7 +145,8 @@ class DatabaseDispatcherPort:
     def will_wake(self, name: str) -> bool:
         """Whether the database will be woken for this destination, and so need not poll; see `Dispatcher.will_wake`.
 
-        A waitlisted database must keep polling, because a check for work may remove it from the waitlist.
+        A database on the destination's waitlist must keep polling, because a check for work may remove it from that
+        list, after which it might never be woken.
         """
         return self._database not in self._scheduler.backlogs(name).waitlist.databases and self._dispatcher.will_wake(
             name

@@ -1,6 +1,7 @@
 """Detects at run time that two names refer to the same database. `relay.multidb.duplicates` decides which name wins.
 
-The identities of different names arrive at different times, and a name may later point to another database.
+Each name's database reports an identity string (identity.sql). These arrive at different times, and a name may later
+point to another database.
 """
 
 import asyncio
@@ -25,7 +26,10 @@ class DuplicateCheck:
         self._expected: dict[str, tuple[float, asyncio.Event]] = {}
 
     def expect(self, name: str) -> None:
-        """Marks an identity read as started. Later names wait for it until `find_duplicate` or `cancel_expected`."""
+        """Records that the identity of the database `name` is being read.
+
+        Names later in the list wait until `find_duplicate` or `cancel_expected` is called for this name.
+        """
         self._expected.setdefault(name, (time.monotonic(), asyncio.Event()))
 
     def cancel_expected(self, name: str) -> None:
@@ -55,7 +59,7 @@ class DuplicateCheck:
         return duplicate_of
 
     def release(self, name: str, *, forget: bool = False) -> None:
-        """Records that a name has disconnected, and triggers a recheck of the alias that should take over, if any."""
+        """Records that `name` has disconnected, so that another name for the same database can take over."""
         identities = self.identities
         identity = identities.by_name.get(name)
         identities.release(name)

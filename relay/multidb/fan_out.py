@@ -19,13 +19,13 @@ T = TypeVar("T")
 #: The maximum number of databases to process concurrently. Each takes up to three connections, and all may be on one
 #: server.
 MAX_CONCURRENT_DATABASES = 8
-# A connection probe releases its concurrency slot after this long, so that the timeouts of unresponsive databases run
+# A connection test stops counting toward the concurrency limit after this long, so that unresponsive databases time out
 # in parallel.
 _PROBE_SLOT_S = 1.0
 # How long to wait for the identities of databases earlier in the list, which take precedence if they are duplicates.
 _PRECEDENCE_TIMEOUT_S = 3.0
-# The work has no time limit, because a migration may take hours. It is canceled instead after this many consecutive
-# connection probes get no response.
+# The operation on a database has no time limit, because a migration may take hours. It is canceled instead after this
+# many consecutive connection tests get no response.
 _MAX_PROBE_TIMEOUTS = 3
 
 

@@ -32,7 +32,7 @@ def unavailable_finding(name: str, why: str) -> Finding:
 
 
 def copy_findings(sampled_jobs: Mapping[str, Collection[int]]) -> dict[str, Finding]:
-    """Returns a finding for each database that shares a job with another. Either database could be the copy."""
+    """Reports each database that contains the same job as another, which means that one is a copy of the other."""
     owners = defaultdict[int, list[str]](list)
     for name, jobs in sampled_jobs.items():
         for job in jobs:

@@ -29,15 +29,15 @@ UnservedReason = Literal["unreachable", "unusable", "duplicate", "no_room"]
 
 #: Work that is due within this many seconds counts as due, since falling asleep and waking would take as long.
 DUE_SOON_S = 1.0
-#: How often `check` is called while a database that may sleep is awake.
+#: How often to test whether an awake database can go to sleep (see `check`).
 IDLE_POLL_S = 0.1
 #: How often `should_abandon_check` is called while the replica waits for a database to respond.
 LATE_POLL_S = 1.0
 # How often to reread an awake database's identity, which changes when its server restarts.
 _IDENTITY_INTERVAL_S = 60.0
 _WORK_CHECK_INTERVAL_S = 0.5
-# The backoff after a failure: the initial delay, and three caps that `fail` chooses from. Attempts are costly, because
-# each one starts a serverless database, or takes one of a nearly full server's last connections.
+# The backoff after a failure: the initial delay, and three caps that `fail` chooses from. Connection attempts are
+# costly, because each one starts a serverless database, or takes one of a nearly full server's last connections.
 _FIRST_BACKOFF_S, _SHORT_BACKOFF_S, _DEFAULT_BACKOFF_S, _LONG_BACKOFF_S = 0.25, 2.0, 5.0, 60.0
 
 
@@ -46,7 +46,7 @@ class WorkCheckResult(NamedTuple):
 
     #: The seconds until work is due, or infinity. Jobs that a destination cannot send soon do not count.
     due_in_s: float
-    #: The seconds until the next visit.
+    #: The seconds until the next visit (a brief connection that checks a sleeping database for work).
     visit_in_s: float
     #: Whether the database has jobs that their destination cannot send soon, for example during an outage.
     held: bool = False
@@ -64,12 +64,12 @@ class DatabaseLoad(NamedTuple):
     settled_s: float = -math.inf
     last_progress_s: float = -math.inf
     #: Whether any destination is unable to send this database's jobs soon, and whether a claimed job is waiting for a
-    #: slot. Both are O(destinations), so they are evaluated only while another database is waiting for a permit.
+    #: slot. Both cost O(destinations), so they are evaluated only while another database is waiting to wake.
     has_blocked_destination: Callable[[], bool] = bool
     has_waiting: Callable[[], bool] = bool
     #: Whether the maintenance loops have nothing more to do for now.
     maintenance_done: bool = True
-    #: Extra time before the database is forced to give up its permit, because outcomes cannot be written right now.
+    #: Extra time that the database may stay awake while others wait, because its outcomes cannot be written yet.
     extension_s: float = 0.0
 
 
@@ -95,17 +95,18 @@ class DatabaseLifecycle:
         self.unserved_reason: UnservedReason | None = None
         self.sleeps = sleep_after_s < math.inf
         self.stopped = False
-        #: When the next visit, or the next retry after a failure, is due.
+        #: When to connect next, either to check the sleeping database for work or to retry after a failure.
         self.next_visit_at_s = -math.inf
-        #: After this time, a check for work counts as overdue. For a sleeping database, it is the next visit's time.
+        #: After this time, a check for work is overdue. For a sleeping database, it is when the next check is
+        #: scheduled.
         self.checked_until_s = -math.inf
         self._name, self._server = name, server
         self._visit_s, self._grace_s, self._maintenance_s = visit_s, grace_s, maintenance_s
-        # The wake reason that still awaits a work check, and the wake reason that the running check covers.
+        # Why the database should wake. `_wake_reason` moves to `_check_reason` when a check for work begins.
         self._wake_reason = self._check_reason = WakeReason.NONE
         self._needs_recheck = False
-        # The latest work check result, or None at first and after a failure or timeout. Without a result, the database
-        # must be visited before it can wake.
+        # The result of the latest check for work; None at first and after a failure or timeout. While it is None, the
+        # database must pass a check on a temporary connection (a visit) before it can wake.
         self._last_result: WorkCheckResult | None = None
         self._has_just_responded = False
         self._failing_since_s: float | None = None
@@ -127,7 +128,7 @@ class DatabaseLifecycle:
         self._wake_reason = min(self._wake_reason, WakeReason.BACKGROUND)
 
     def recheck(self, now_s: float) -> None:
-        """Schedules a visit because the last result may be stale. If the database is awake, its identity is reread."""
+        """Schedules a check for work because the last result may be stale. An awake database rereads its identity."""
         self._needs_recheck, self.checked_until_s = True, min(self.checked_until_s, now_s)
 
     def stop(self) -> None:
@@ -155,7 +156,8 @@ class DatabaseLifecycle:
         delay_s = self._backoff_s * (1.0 + jitter_fraction) / 2
         self.checked_until_s = min(self.checked_until_s, now_s)
         if reason == "duplicate":
-            # A duplicate's jobs are sent under the other name, so it is not overdue until its next identity check.
+            # This database's jobs are sent under its other name, so do not report this name as overdue before its next
+            # check.
             delay_s = self._visit_s if self.sleeps else _DEFAULT_BACKOFF_S
             self.checked_until_s, self._backoff_s = now_s + delay_s, 0.0
         self.next_visit_at_s, self._failed_at_s = now_s + delay_s, now_s
@@ -169,7 +171,7 @@ class DatabaseLifecycle:
 
     @property
     def may_have_work(self) -> bool:
-        """Whether the database may have work, in which case a stopping replica hands it over with a wake request."""
+        """Whether the database may have work. If so, a stopping replica sends a wake request so another takes over."""
         last = self._last_result
         expected = self._failing_since_s is not None if last is None else last.held or last.due_in_s < math.inf
         return expected or min(self._wake_reason, self._check_reason) <= WakeReason.DUE
@@ -185,7 +187,7 @@ class DatabaseLifecycle:
     # While disconnected
 
     def advance(self, now_s: float) -> LifecycleState:
-        """Applies the transitions that elapsed time, a wake reason or a free permit allows. Returns the new state."""
+        """Moves to the next state if a timer, a reason to wake or a free permit allows it. Returns the new state."""
         if self.stopped:
             self._server.release(self._name, now_s)
             self.state = "ended"
@@ -241,9 +243,9 @@ class DatabaseLifecycle:
             self._server.awake.mark_leaving(self._name, now_s)
 
     def should_abandon_check(self, now_s: float) -> bool:
-        """Whether to cancel a slow work check because other databases are waiting for this database's permit.
+        """Whether to cancel a slow check for work, because it keeps other databases on the server from waking.
 
-        For a database that never sleeps, releases the permit instead and lets the check continue.
+        A database that never sleeps releases its semaphore permit instead, and its check continues.
         """
         if not self.sleeps:
             self._server.release(self._name, now_s)
@@ -251,13 +253,13 @@ class DatabaseLifecycle:
         return self.state == "opening" and not self._has_just_responded and self._server.awake.has_waiters(now_s)
 
     def on_visited(self, now_s: float, work: WorkCheckResult) -> None:
-        """Records the result of a visit, and queues the database for waking if it has work."""
+        """Records the result of checking a sleeping database, and queues the database for waking if it has work."""
         self._record_result(now_s, work)
         self.on_closed(now_s)
         self._has_just_responded = self.state == "queued"
 
     def should_wake(self, now_s: float, work: WorkCheckResult) -> bool:
-        """Records the result of the work check in the "opening" state, and returns whether the database should wake.
+        """Records the check for work that ran in the "opening" state, and returns whether the database should wake.
 
         If it returns True, the caller must call `on_opened` or `fail`.
         """
@@ -275,7 +277,7 @@ class DatabaseLifecycle:
         return False
 
     def on_drained(self, now_s: float, work: WorkCheckResult) -> None:
-        """Records the final work check before sleep. It runs after all outcomes are written, so it sees every retry."""
+        """Records the last check for work before sleep. All outcomes are written by then, so it sees every retry."""
         if work.due_in_s <= 0:
             self._wake_reason = min(self._wake_reason, self._check_reason, self._reason_after_drain)
         self._schedule_visit(now_s, work)
@@ -284,7 +286,8 @@ class DatabaseLifecycle:
     def on_closed(self, now_s: float) -> None:
         """Records that all connections to the database are closed, and releases its permit."""
         if self.state == "opening":
-            # The work check was abandoned as too slow. Require a successful visit before the next attempt to wake.
+            # The check for work was abandoned as too slow. It must succeed on a temporary connection before the next
+            # attempt to wake.
             self._wake_reason, self._check_reason = min(self._wake_reason, self._check_reason), WakeReason.NONE
             self._last_result, self._needs_recheck = None, True
         self._server.release(self._name, now_s)
@@ -308,7 +311,7 @@ class DatabaseLifecycle:
 
     def _schedule_visit(self, now_s: float, work: WorkCheckResult) -> None:
         self._last_result, self._check_reason, self.next_visit_at_s = work, WakeReason.NONE, now_s + work.visit_in_s
-        # A database may pass every visit but fail whenever it wakes. It must still be reported as overdue, so
+        # A database may pass every check for work but fail whenever it wakes. It must still be reported as overdue, so
         # `checked_until_s` advances only if no due work is left waiting.
         if self._wake_reason is WakeReason.NONE or (
             self._wake_reason is WakeReason.BACKGROUND and self._failing_since_s is None
@@ -348,7 +351,10 @@ class DatabaseLifecycle:
         self._identified_s = now_s + _DEFAULT_BACKOFF_S - _IDENTITY_INTERVAL_S
 
     def check(self, now_s: float, load: DatabaseLoad) -> bool:
-        """Starts draining if the database is preempted. Returns whether to run a work check and call `on_checked`."""
+        """Returns whether the caller should check the awake database for work and then call `on_checked`.
+
+        Starts draining instead if the database must disconnect so that another can wake.
+        """
         if self._server.awake.should_preempt(self._name, now_s, extension_s=load.extension_s):
             self._drain(now_s)
             return False
@@ -359,7 +365,7 @@ class DatabaseLifecycle:
         return now_s >= self._next_check_s and (self._is_idle(now_s, load) or self._should_yield(now_s, load))
 
     def on_checked(self, now_s: float, work: WorkCheckResult, load: DatabaseLoad) -> bool:
-        """Handles the work check that `check` requested, and may start draining. Returns whether there is work."""
+        """Handles the result of the query that `check` requested; may start draining. Returns whether there is work."""
         has_waiters = self._server.awake.has_waiters(now_s)
         if work.due_in_s <= (DUE_SOON_S if has_waiters else max(DUE_SOON_S, self._activity.sleep_after_s)):
             self._activity.record(now_s)
@@ -370,7 +376,8 @@ class DatabaseLifecycle:
         if self._wake_reason is not WakeReason.REQUESTED and not load.has_jobs and self._is_idle(now_s, load):
             self._drain(now_s)
         elif self._should_yield(now_s, load) and (work.held or load.has_waiting()):
-            # A request in flight may hang, so mark the permit as about to be freed only if there are no jobs.
+            # `_drain` tells waiting databases that a permit is about to be freed. Call it only if there are no jobs,
+            # because a request in flight may hang.
             self.state, self._reason_after_drain = "draining", WakeReason.BACKGROUND
             if not load.has_jobs:
                 self._drain(now_s)
@@ -380,7 +387,7 @@ class DatabaseLifecycle:
 
     @property
     def needs_final_check(self) -> bool:
-        """Whether a final work check must run at the end of the "draining" state."""
+        """Whether a final check for work must run at the end of the "draining" state."""
         return self.state == "draining" and not (self.stopped or self._has_failed)
 
     def _is_idle(self, now_s: float, load: DatabaseLoad) -> bool:
@@ -388,7 +395,7 @@ class DatabaseLifecycle:
         return maintenance_done and self._activity.is_idle(now_s, has_waiters=self._server.awake.has_waiters(now_s))
 
     def _should_yield(self, now_s: float, load: DatabaseLoad) -> bool:
-        """Whether the database seems stalled on a blocked destination, while other databases need its permit."""
+        """Whether the database seems stalled on a blocked destination, while other databases are waiting to wake."""
         is_stalled = not load.extension_s and self._progress.is_idle(now_s, has_waiters=True)
         return is_stalled and self._server.awake.has_urgent_waiters(now_s) and load.has_blocked_destination()
 

@@ -1,4 +1,4 @@
-"""The queue of a configured destination, whose slots the jobs of all databases share."""
+"""The in-memory job queue of a configured destination. Jobs from all databases share its concurrency limit."""
 
 import logging
 import math
@@ -20,8 +20,8 @@ class _DatabaseLog(BreakerLog):
 
     def __init__(self, destination: str) -> None:
         super().__init__(destination)
-        # `_errors` counts each database's consecutive errors. `_failing_alone` contains the failing databases whose
-        # error streak overlaps with a successful delivery from another database.
+        # `_errors` counts each database's consecutive errors. `_failing_alone` contains the databases that were still
+        # failing when a job from another database was delivered.
         self._errors: dict[str, int] = {}
         self._failing_alone: set[str] = set()
         self._logged: set[str] = set()
@@ -84,8 +84,8 @@ class SharedQueue(DestinationQueue):
     def adjust_probe_capacity(self, database: str, capacity: Capacity, now_s: float) -> Capacity:
         """Makes each database's circuit breaker probes alternate between its newest and its oldest job.
 
-        The databases also take turns probing. With one shared counter and an even number of databases, each database
-        would always probe with the same kind of job.
+        The databases also take turns probing. If they shared one probe counter, then with an even number of databases,
+        each would always send only its newest or only its oldest job.
         """
         if not capacity.retries or self.flow.state(now_s) == "closed":
             return capacity
@@ -123,7 +123,10 @@ class SharedQueue(DestinationQueue):
         return self.allocation.is_waiting or self.flow.would_block(now_s, retry=retry, backlog=backlog)
 
     def capacity_ahead(self, now_s: float, regular: Capacity) -> Capacity:
-        """Returns the capacity for prioritized jobs: at least `regular`, and up to one prefetch beyond a full queue."""
+        """Returns how many prioritized jobs may be claimed, which is at least `regular`.
+
+        Prioritized jobs may overfill the queue by up to the prefetch size.
+        """
         prefetch = self._prefetch(now_s)
         jobs = max(regular.jobs, min(prefetch, prefetch + self.free_capacity(now_s)))
         return Capacity(jobs, max(regular.retries, min(jobs, self._retry_capacity(now_s, prefetch))))

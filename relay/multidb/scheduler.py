@@ -72,7 +72,7 @@ class DatabaseScheduler:
         self._claim_callbacks[database] = wake
 
     def leave_turns(self, database: str, backlogs: DestinationBacklogs) -> None:
-        """Removes a database from a destination's claim orders. If it had the turn, the next database gets it."""
+        """Stops a database from waiting to claim for a destination. If it was its turn, the next database may claim."""
         had_turn = backlogs.fast.has_turn(database) or backlogs.slow.has_turn(database)
         backlogs.leave(database)
         backlogs.publish()
@@ -80,7 +80,7 @@ class DatabaseScheduler:
             backlogs.grant_turns()
 
     def stop(self, database: str) -> None:
-        """Removes a database from the claim orders of all destinations, and releases its waiting jobs."""
+        """Stops a database from claiming for any destination, and releases its claimed jobs that have not started."""
         if self._claim_callbacks.pop(database, None) is not None:
             for backlogs in self._backlogs.values():
                 self.leave_turns(database, backlogs)
@@ -95,7 +95,7 @@ class DatabaseScheduler:
     def blocked_destinations(self, database: str, *, retry: bool, waking: bool = False) -> list[str]:
         """Returns the destinations that cannot send this database's first attempts (or retries, if `retry`) soon.
 
-        If `waking` is true, destinations that have just woken the database from their waitlist are omitted. Otherwise a
+        If `waking` is true, a destination is omitted if it has just woken this database to send its jobs. Otherwise a
         database that is already awake could take the free capacity first every time.
         """
         now_s = time.monotonic()
@@ -107,7 +107,7 @@ class DatabaseScheduler:
         ]
 
     def set_waitlists(self, database: str, held: Mapping[str, bool]) -> None:
-        """Puts a database on the waitlists of the destinations in `held`, and removes it from all others.
+        """Makes a database wait for capacity at the destinations in `held`, and stop waiting at all others.
 
         A value in `held` is True if the database has only retries for that destination.
         """
@@ -120,7 +120,7 @@ class DatabaseScheduler:
                 backlogs.wake_waitlisted()
 
     def resume(self, ages_s: Mapping[str, float], asked_s: float) -> None:
-        """Unblocks the destinations that an operator has resumed; see `apply_resumes`."""
+        """Cancels the Retry-After delay or breaker backoff of each destination that an operator has since resumed."""
         for name in apply_resumes(self.dispatcher.queues, ages_s, asked_s):
             self.dispatcher.reschedule(name)
 
@@ -143,7 +143,7 @@ class DatabaseScheduler:
         return [name for name, backlogs in self._backlogs.items() if backlogs.queue.awaits_delivery(database, now_s)]
 
     def expects_wake(self) -> bool:
-        """Whether any destination will soon wake a database on its waitlist; see `Waitlist.expects_wake`."""
+        """Whether any destination will soon wake a database that is waiting for it; see `Waitlist.expects_wake`."""
         now_s = time.monotonic()
         return any(backlogs.waitlist.expects_wake(now_s) for backlogs in self._backlogs.values())
 
@@ -156,7 +156,7 @@ class DatabaseScheduler:
                 self._reschedule(name)
 
     def apply_holds(self, holds: Iterable[StoredHold], now_epoch_s: float) -> None:
-        """Applies the Retry-After delays (holds) that were read from a database; see `apply_holds`."""
+        """Applies the Retry-After delays (holds) that replicas have stored in a database."""
         for name in apply_holds(self.dispatcher.queues, holds, now_epoch_s):
             self._reschedule(name)
 

@@ -3,14 +3,15 @@
 import enum
 from collections.abc import Callable
 
-# A busy database is preempted only if no waiter has received a permit for STALLED_S, and the database has held its own
-# permit for at least MIN_AWAKE_S.
+# A busy database is forced to disconnect only if no waiting database has received a permit for STALLED_S, and the busy
+# database has held its own permit for at least MIN_AWAKE_S.
 STALLED_S = 1.0
 MIN_AWAKE_S = 5.0
 # If a database takes longer than this to release its permit, it may be blocked on a lock or unresponsive, so the permit
 # no longer counts as about to be freed.
 _RELEASE_TIMEOUT_S = 5.0
-# The BACKGROUND queue gets one permit after it has been passed over for this long, so that it cannot starve.
+# After the lowest-priority wait queue (BACKGROUND) has been skipped for this long, it gets one permit, so that it
+# cannot starve.
 MAX_STARVATION_S = 1.0
 
 Shuffle = Callable[[list[str]], None]
@@ -91,8 +92,8 @@ class Permits:
     def should_preempt(self, name: str, now_s: float, *, extension_s: float = 0.0) -> bool:
         """Whether a busy database must give up its permit because the wait queues have stalled.
 
-        `extension_s` is added to the tolerated stall time. Databases are preempted one at a time, longest-held permit
-        first, so that the next one follows if a database is unable to disconnect.
+        `extension_s` is added to the tolerated stall time. Databases are preempted one at a time, starting with the one
+        that has held its permit longest. If that database cannot disconnect, the next one is preempted.
         """
         if not self.has_waiters(now_s) or now_s - self._acquired_s[name] < MIN_AWAKE_S:
             return False
@@ -139,7 +140,10 @@ class Permits:
 
 
 class ServerPermits:
-    """One server's semaphores. Visits after a failure use `retries`, so that their timeouts do not block `visits`."""
+    """One server's semaphores: `visits` for checking sleeping databases, and `awake` for keeping databases awake.
+
+    A check after a failure uses `retries` instead of `visits`, so that its timeout does not block other checks.
+    """
 
     def __init__(
         self, *, visits: int, retries: int, awake: int, on_permit: Callable[[str], None], shuffle: Shuffle

@@ -27,7 +27,7 @@ class Asleep:
 
 
 def sleep_status(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | None:
-    """Returns the last visit of a sleeping database, from the rows of last_visit.sql and replicas.sql.
+    """Returns when and by whom a sleeping database was last checked for work (last_visit.sql, replicas.sql).
 
     Returns None if a replica is connected, or if no replica visits the database.
     """
@@ -35,9 +35,10 @@ def sleep_status(visits: Sequence[Row], replicas: Sequence[Row]) -> Asleep | Non
 
 
 def visit_intervals_s(visits: Sequence[Row]) -> dict[str, float]:
-    """Returns the interval between visits (or `--until-idle` runs) by destination. `ep.*` stands for all endpoints.
+    """Returns, by destination, how often a sleeping database is checked for work. `ep.*` stands for all endpoints.
 
-    The intervals also apply while the visiting replica is connected, because the jobs had to wait for its visit.
+    With `--until-idle`, this is the interval between runs. The intervals also apply while the replica is connected,
+    because the jobs had to wait until it checked.
     """
     if not visits:
         return {}
@@ -52,7 +53,7 @@ def visit_intervals_s(visits: Sequence[Row]) -> dict[str, float]:
 
 
 def is_visited(name: str, visits: Sequence[Row], replicas: Sequence[Row]) -> bool:
-    """Whether a currently disconnected replica serves the destination `name` by visiting the database."""
+    """Whether the destination `name` is served by a disconnected replica that periodically checks for work."""
     return any(
         (name in visit.destinations and all(replica.name != visit.seen_by for replica in replicas))
         or any(name in other["destinations"] for other in visit.others)

@@ -35,13 +35,13 @@ class Resting:
 
     @property
     def visits(self) -> str:
-        """The last and the next visit in words: "last seen … ago, next visit in …"."""
+        """The last and next check for work in words: "last seen … ago, next visit in …"."""
         seen = "not seen yet" if self.seen_age_s is None else f"last seen {format_duration(self.seen_age_s)} ago"
         return f"{seen}, next visit {f'in {format_duration(self.next_visit_s)}' if self.next_visit_s >= 1 else 'now'}"
 
 
 def visit_times(sleep_view: SleepView | None, name: str) -> Resting | None:
-    """Returns when a sleeping database was last visited and will be next; None if it does not sleep."""
+    """Returns the times of a sleeping database's last and next check for work; None if it is not asleep."""
     if sleep_view is None or (state := sleep_view.sleep_state(name)) is None or not state.asleep:
         return None
     return Resting(state.seen_age_s if math.isfinite(state.seen_age_s) else None, max(0.0, state.next_visit_s))

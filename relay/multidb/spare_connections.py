@@ -3,7 +3,8 @@
 from typing import NamedTuple
 
 _DEFAULT_RESERVE_DIVISOR = 10
-# By default, this many databases skip the check. They use too few connections to be the reason that a server is full.
+# By default, a replica opens this many databases on a server without checking for free connections. So few databases
+# cannot be the reason that a server is full.
 _EXEMPT_DATABASES = 3
 
 

@@ -1,4 +1,4 @@
-"""Timing rules for sleeping databases: when to visit, when to wake without a due job, and when to sleep again."""
+"""Timing rules for sleeping databases: when to check for work (visit), when to wake, and when to sleep again."""
 
 import hashlib
 import math
@@ -9,18 +9,19 @@ from relay.model.destination import Destination
 from relay.model.multidb import VisitRow
 
 _MAX_MAINTENANCE_INTERVAL_S = 3_600.0
-# Replicas visit a database within this many seconds of each other, or within a tenth of the interval if that is less.
+# All replicas check a sleeping database within this many seconds of each other, or within a tenth of the check interval
+# if that is less.
 _SPREAD_S = 5.0
 # A visit up to this long before its scheduled time counts as the scheduled visit, because timers can fire early.
 _TIMER_SLACK_S = 0.05
 # The Fibonacci hashing multiplier: 2**32 divided by the golden ratio.
 _GOLDEN = 0x9E3779B9
-# Bounds on the idle time after which a database goes to sleep while other databases are waiting for its permit.
+# Bounds on how long an idle database stays awake while other databases are waiting to wake.
 _MIN_YIELD_S, _MAX_YIELD_S = 0.5, 3.0
 
 
 class Activity:
-    """Tracks when a database last had work, and since when the work has been steady. Survives a short sleep."""
+    """Tracks when a database last had work, and how long it has had steady work. A short sleep does not reset this."""
 
     def __init__(self, sleep_after_s: float) -> None:
         self.sleep_after_s = sleep_after_s
@@ -37,10 +38,9 @@ class Activity:
         return now_s - self._last_s
 
     def is_idle(self, now_s: float, *, has_waiters: bool) -> bool:
-        """Whether the database may go to sleep. `has_waiters` is true if other databases are waiting for a permit.
+        """Whether the database may go to sleep. `has_waiters` is true if other databases are waiting to wake.
 
-        A database with steady work keeps its permit through short gaps, because it would have to wake again
-        immediately.
+        A database with steady work stays awake through short gaps, because it would have to wake again immediately.
         """
         yield_s = min(_MAX_YIELD_S, _MIN_YIELD_S + self._last_s - self._first_s) if has_waiters else math.inf
         return now_s - self._last_s >= min(self.sleep_after_s, yield_s)
@@ -58,7 +58,7 @@ def next_visit_in_s(name: str, epoch_s: float, *, every_s: float, lag: float) ->
 
 
 def _phase(name: str) -> float:
-    """Hashes a name to a number from 0 to 1. Fibonacci hashing of its digits spaces numbered names evenly."""
+    """Hashes a name to a number from 0 to 1. Fibonacci hashing spaces names such as db1, db2 and db3 evenly."""
     stem, digits = re.sub(r"[0-9]+", "#", name), re.sub(r"[^0-9]", "", name)
     start = int.from_bytes(hashlib.sha256(stem.encode()).digest())
     return (start + int(digits or 0) * _GOLDEN) % 2**32 / 2**32

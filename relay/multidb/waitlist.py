@@ -11,7 +11,7 @@ from collections.abc import Callable
 from relay.engine.flow.flow_control import FlowControl
 
 #: If a woken database has not claimed within this time, the next database is woken too. The first may be unresponsive,
-#: or still waiting for a permit.
+#: or its server may already have the maximum number of awake databases.
 WAKE_TIMEOUT_S = 2.0
 
 
@@ -35,9 +35,9 @@ class Waitlist:
         self.woken.pop(database, None)
 
     def has_probe_for_other(self, database: str, now_s: float, *, retry: bool) -> bool:
-        """Whether a job could only be sent as the next breaker probe, and another database is already waiting for that.
+        """Whether the job could be sent only as a circuit breaker probe, and another database is waiting to send one.
 
-        Without this check, every database that is visited before the probe is sent would wake up to send it.
+        Without this check, every database that is checked for work before the probe is sent would wake up to send it.
         """
         needs_probe = self._flow.state(now_s) != "closed" and (retry or not self._flow.is_sifting)
         return needs_probe and any(name != database for name in self.databases)
@@ -65,7 +65,7 @@ class Waitlist:
         return selected
 
     def expects_wake(self, now_s: float) -> bool:
-        """Whether a waitlisted database will be woken soon: it waits for its turn or a busy receiver, not an outage."""
+        """Whether a waiting database will be woken soon, because the destination is only busy and not in an outage."""
         flow = self._flow
         if flow.is_sifting and flow.wait_s(now_s):
             return not all(self.databases.values())

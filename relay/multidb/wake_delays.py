@@ -26,8 +26,8 @@ LOOP_DELAYS_S: dict[str, float] = {
     **{name: _FIRST_JOB_S + 0.02 * position for position, name in enumerate(MAINTENANCE_LOOPS)},
     LoopName.SAMPLE: 5.0,
 }
-#: LISTEN is delayed because it needs a second connection. When databases compete for permits, a database that woke for
-#: a single job is asleep again by then.
+#: LISTEN is delayed because it needs a second connection. If other databases are waiting to wake, a database that woke
+#: for a single job is asleep again before the delay ends.
 LISTEN_DELAY_S = 1.0
 #: The delay before computing the fingerprints that replicas use to compare their configurations. Fingerprints cost more
 #: than all the rest of a wake-up, and a mismatch is reported only after ten minutes anyway.

@@ -29,7 +29,7 @@ class WakeForwarder:
     def forward(self, name: str) -> None:
         """Sends a wake request for a database in the background. In single-database mode, `name` is "".
 
-        Calls for the same name are coalesced until the request starts, so a request always starts after each call.
+        Calls for the same name are merged only until the request starts, so every call is followed by a new request.
         """
         if self._client is None or name in self._waiting:
             return

@@ -1,7 +1,7 @@
 """Resends delivered jobs for `relay replay`, in short transactions. Any replica can run any step of any replay.
 
-The first replayed job of each entity is *held* (postponed) until every claim and settle that cannot see the replayed
-jobs has ended. This preserves per-entity ordering; see replay_due.sql.
+The first replayed job of each entity is postponed (*held*) while any older transaction that claims or finishes jobs is
+open, because such a transaction cannot see the replayed jobs. This preserves per-entity ordering; see replay_due.sql.
 """
 
 from collections.abc import Sequence
@@ -31,8 +31,8 @@ _SCHEDULE_AHEAD_S = 1.0
 # Backpressure: no more jobs are made due while this many are already due, which means that the receiver is slower than
 # the replay's rate, or that the destination is paused.
 _MAX_DUE_JOBS = 1_000
-# The maximum time for which an entity's first replayed job is postponed while older transactions, which cannot see the
-# job, are still open; see replay_due.sql.
+# An entity's first replayed job waits at most this long for older transactions to end. They cannot see the job, and
+# could start a later job out of order; see replay_due.sql.
 _MAX_HOLD_S = 60.0
 
 
@@ -72,8 +72,8 @@ class _Step:
     """The result of one step, which is acted on after the commit.
 
     `busy` means that the next step should follow soon. `scheduled` means that jobs were scheduled, so the replicas must
-    be notified. `held_ids` are the postponed first jobs of entities. `waiting` are the unsent jobs of a stopped replay,
-    which must be restored to their delivered state.
+    be notified. `held_ids` are the postponed jobs, the first of each entity. `waiting` are the unsent jobs of a stopped
+    replay, which must be restored to their delivered state.
     """
 
     busy: bool = True
@@ -84,7 +84,10 @@ class _Step:
 
 @dataclass(slots=True)
 class _HeldJobs:
-    """Postponed first jobs of entities, and the open transactions that may not see them (None until first listed)."""
+    """Postponed replayed jobs (the first of each entity), and the older transactions that they are waiting for.
+
+    `older` is None until those transactions have been listed.
+    """
 
     ids: set[int]
     older: set[str] | None = None

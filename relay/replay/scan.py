@@ -6,7 +6,10 @@ from relay.database.statements import Parameters
 
 
 async def scan_delivered(source: Database | Transaction, scan: Parameters) -> list[Row]:
-    """Returns the rows of replay_scan.sql. The optional index job_entity finds a small entity's jobs in one batch."""
+    """Scans one batch of delivered jobs, and returns the counts of matching jobs (see replay_scan.sql).
+
+    If the replay is for one entity with few jobs, the optional index job_entity finds them all in one batch.
+    """
     ids = None
     if scan["entity_key"] is not None and await source.fetch("entity_index", {}) == [(True,)]:
         rows = await source.fetch("replay_entity", scan)

@@ -60,7 +60,7 @@ def _outbox_sources(process: Process, runner: DatabaseRunner, *, multidb: bool) 
         return min(runner.poll_age_s, time.monotonic() - runner.joined_s)
 
     def sample_age_s() -> float:
-        """Returns the age of the gauge values. For a sleeping database, the age is 0 until a visit is overdue."""
+        """Returns the age of the gauge values. For a sleeping database, it is 0 until a periodic check is overdue."""
         return max(overdue_s(), outbox.sampler.age_s if (outbox := runner.outbox) else 0.0)
 
     def loop_lag_s() -> list[tuple[str, float]]:

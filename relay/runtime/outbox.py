@@ -68,8 +68,8 @@ _DELIVERY_LOOPS = (LoopName.CLAIM, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, Loo
 # which outlasts a transient conflict or a dropped connection.
 _NEEDED = (*_DELIVERY_LOOPS, LoopName.POLL, LoopName.RENEW, LoopName.RECLAIM)
 _REPORT_FAILURE_AFTER_S = 5.0
-# A maintenance loop counts as done if its planned wait is at least this fraction of `retention.sweep_s`, or at least
-# `_DONE_WAIT_S`.
+# A maintenance loop has nothing more to do for now if the pause before its next step is at least this fraction of
+# `retention.sweep_s`, or at least `_DONE_WAIT_S`.
 _DONE_WAIT_FRACTION, _DONE_WAIT_S = 0.75, 3.75
 
 
@@ -101,7 +101,8 @@ class Outbox:
         self._findings = ReplicaFindings()
         self._unregistered: Mapping[str, Sequence[str]] = {}
         self._missing_topics: Mapping[str, float] = {}
-        # Watchers are registered on a copy, because the process would otherwise keep them after this outbox is closed.
+        # Use a copy of the destinations. The process's own object would keep this outbox's change callbacks after the
+        # outbox is closed.
         self._destinations = ServedDestinations(process.destinations.values())
         self._counters = counters
         counters.add_destinations(self._destinations)
@@ -215,11 +216,11 @@ class Outbox:
         return [self._process.scheduler.dispatcher, *([self.endpoints.dispatcher] if self.endpoints else [])]
 
     def set_unregistered(self, topics: Mapping[str, Sequence[str]], missing_for_s: Mapping[str, float]) -> None:
-        """Sets the configured topics missing from the registry or the catalog, for the heartbeat to publish."""
+        """Records the configured topics that are not registered in the database, for the heartbeat to publish."""
         self._unregistered, self._missing_topics = topics, missing_for_s
 
     def heartbeat_state(self) -> dict[str, object]:
-        """Returns the heartbeat's data about this replica: its findings, missing topics and any proxy failure."""
+        """Returns what the heartbeat publishes: this replica's problems, unregistered topics and any proxy failure."""
         state: dict[str, object] = {}
         if proxy_error := self._process.senders.proxy_error():
             state[ALL_ENDPOINTS] = {"proxy": f"{proxy_error.why}; {proxy_error.remedy}"}
@@ -241,12 +242,12 @@ class Outbox:
 
     @property
     def last_poll_s(self) -> float:
-        """The monotonic time of the last successful poll, or earlier if a claim or settle has been overdue longer."""
+        """When the last poll succeeded or, if earlier, when claiming or saving outcomes became overdue (monotonic)."""
         overdue_s = max(loop.success_overdue_s for loop in self.loops if loop.name in _DELIVERY_LOOPS)
         return min(self.loops[LoopName.POLL].last_success_s, time.monotonic() - overdue_s)
 
     def load(self) -> DatabaseLoad:
-        """Returns the current activity, which determines whether the database may sleep or must give up its permit."""
+        """Returns the current activity, which decides whether the database may sleep or must make way for another."""
         engine, scheduler = self.engine, self._process.scheduler
         has_jobs = engine.leases.count > 0 or not engine.settler.is_empty
         has_error = any(each.database_error is not None for each in self.loops)
@@ -278,7 +279,7 @@ class Outbox:
         return reasons
 
     def counts(self) -> Counter[str]:
-        """Returns the counts that components track themselves, outside the shared `Counters`."""
+        """Returns the counts of lost leases, repaired lanes and LISTEN failures, which `Counters` does not track."""
         return Counter(
             leases_lost=self.engine.leases.lost_count,
             lanes_healed=self.engine.sweeper.repaired_count,
@@ -371,9 +372,9 @@ class Outbox:
         self.on_connected()
 
     async def _claim(self) -> None:
-        """Runs the claim, heartbeat and idle flag loops until they stop, then deregisters this replica."""
+        """Runs the loops in `_CLAIM_LOOPS` until they stop, then deregisters this replica."""
         await asyncio.gather(*(loop.run() for loop in self.loops if loop.name in _CLAIM_LOOPS))
-        # A failure is harmless here: this replica's row and the idle flag both expire automatically.
+        # A failure is harmless: this replica's row expires automatically, as does the flag that requests NOTIFYs.
         with contextlib.suppress(*DATABASE_ERRORS):
             await self.configured.leave_fleet()
 
@@ -388,11 +389,11 @@ class Outbox:
         return self.sampler.unremovable_rows
 
     async def list_unfinished(self, older_than_s: float) -> UnfinishedListing | None:
-        """Lists unfinished jobs if vacuum is blocked, starting at the sampler's watermark to skip dead tuples."""
+        """Lists unfinished jobs if vacuum is blocked. Starts at the sampler's saved position, to skip dead tuples."""
         return await list_unfinished_since(self.database, self.sampler.watermark, older_than_s=older_than_s)
 
     def rules_out_stranded(self) -> bool:
-        """Whether the latest full backlog count found no stranded lane (blocked jobs with no job ahead of them)."""
+        """Whether the latest count of the whole backlog found no job that is blocked with no job ahead of it."""
         return self.sampler.shared_count.rules_out_stranded()
 
     def on_read_only(self) -> None:
@@ -412,7 +413,7 @@ class Outbox:
         self.loops.wake(LoopName.FLAG)
 
     def on_disconnected(self) -> None:
-        """Updates the idle flag, which makes producers send NOTIFY and should not be kept set without a listener."""
+        """Updates the flag that makes producers send NOTIFY, because it should not stay set while nothing listens."""
         self.loops.wake(LoopName.FLAG)
 
     def on_notify(self, payload: str) -> None:

@@ -25,7 +25,8 @@ from relay.runtime.failure_log import EndpointFailureLog
 from relay.runtime.senders import Senders
 from relay.telemetry import event, otlp
 
-# PostgreSQL truncates a connection's name to 63 bytes. The end of `locked_by` is kept, since it is unique.
+# PostgreSQL truncates a connection's name to 63 bytes. This many bytes are kept from the end of the replica's name
+# (`locked_by`), because the end is the unique part.
 _NAME_BYTES = 50
 
 
@@ -72,7 +73,7 @@ class Process:
         #: The resolved `endpoints` settings, including encryption keys; None if that section is absent.
         self.endpoint_policy = settings.resolved_endpoints()
         self.rng = random.Random()
-        #: A random offset from 0 to 1 that staggers this replica's visits to sleeping databases.
+        #: A random offset from 0 to 1 that staggers the replicas' periodic checks of sleeping databases.
         self.visit_lag = self.rng.random()
         #: Owns the task of every loop and of every delivery.
         self.group = asyncio.TaskGroup()

@@ -1,8 +1,8 @@
 """Compares a database's destination registry with the configuration, at startup and after each reload.
 
-In single-database mode, only `relay sync` changes the registry. With multiple databases, `relay sync` may miss one, so
-the replica syncs that database itself. Topics are also compared every minute, because another service's sync can remove
-them at any time.
+In single-database mode, only `relay sync` changes the registry. With multiple databases, `relay sync` may miss a
+database, so the replica updates that database's registry itself. Topics are also compared every minute, because another
+service's `relay sync` can remove them at any time.
 """
 
 import logging
@@ -25,8 +25,8 @@ from relay.runtime.process import Process
 from relay.telemetry import event
 from relay.text.copy_advice import with_copy_warning
 
-# The backoff for retrying a rejected sync. A sync is rejected while `relay migrate` builds the indexes for endpoints,
-# which takes only a moment in a new database.
+# The backoff for retrying a rejected registry update. An update is rejected while `relay migrate` builds the indexes
+# for endpoints, which takes only a moment in a new database.
 _FIRST_RETRY_S, _MAX_RETRY_S = 0.5, 15.0
 _TOPICS_EVERY_S = 60.0
 # Limits on the reported destinations and topics, which keep the replica's heartbeat row small.
@@ -90,7 +90,7 @@ class RegistryReconciler:
         return {name: now_s - since_s for name, since_s in self._missing_since_s.items()}
 
     async def _reconcile(self) -> float:
-        """Applies a missed sync and logs any remaining differences. Returns the seconds until a retry, or infinity."""
+        """Applies a missed `relay sync`, and logs remaining differences. Returns the seconds until a retry, or inf."""
         settings, destinations = self._process.settings, list(self._process.destinations.values())
         if settings is self._compared_settings and self._sync_error is None:
             return math.inf

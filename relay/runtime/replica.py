@@ -1,8 +1,8 @@
 """A replica: the process and its databases, behind one interface for signals, reloads, probes and metrics.
 
-Single-database mode is a list of one database with an empty name, which suppresses the database label and header. All
-other differences are decided here: a single database must be available for the replica to start and to be ready, and
-the replica never syncs its registry automatically.
+Single-database mode is a list of one database with an empty name, which suppresses the `database` metric label and the
+HTTP header that names the database. All other differences are decided here: a single database must be available for the
+replica to start and to be ready, and the replica never updates its destination registry automatically.
 """
 
 import asyncio
@@ -125,7 +125,8 @@ class Replica:
         self.config_outdated = refused_why is not None
         cause = f"the configuration of {join_names(sorted(skipped))} is invalid, and not in use" if skipped else None
         if refused_why is not None:
-            # With multiple databases, omit the error: the finding is written to all of them, and may name another.
+            # With multiple databases, omit the error, because this message is written to every database and the error
+            # may name a different one.
             detail = "" if self._multidb else f" ({refused_why.splitlines()[0]})"
             cause = f"a changed configuration is invalid, so the previous one stays in use{detail}"
         if self.process.findings.record("configuration_refused", cause, time.time()) and self.started:
@@ -165,7 +166,7 @@ class Replica:
         return runner.gauges if (runner := self._databases.by_name.get(name)) else ()
 
     def cached_findings(self, name: str) -> CachedFindings:
-        """Returns the findings that were cached for a sleeping database."""
+        """Returns the diagnosed problems that were cached for a sleeping database."""
         return runner.cached_findings if (runner := self._databases.by_name.get(name)) else CachedFindings()
 
     @property

@@ -40,13 +40,13 @@ class SwitchoverWatcher:
         while True:
             await self._read_only.wait()
             _log_read_only(self._section.name)
-            # Keep probing even if a later heartbeat is writable: it may have used the only pooled connection that leads
-            # to the new primary.
+            # Keep probing even if a later heartbeat finds the database writable. That heartbeat may have used the only
+            # pooled connection that leads to the new primary.
             while not await _reaches_writable(self._section):
                 await self._pause()
             self._reconnect()
             event(logging.INFO, "database_writable")
-            # Ignore reports from statements that were still running on the old connections.
+            # Ignore read-only reports from statements that were still running on the old connections.
             await self._pause()
             self._read_only.clear()
 

@@ -34,8 +34,8 @@ class Watchdog:
     """A context manager around a replica's lifetime. Takes over SIGTERM and SIGINT until the process exits.
 
     Before `forward_to` is called, a signal ends the process with code 0. After the context has exited, a signal no
-    longer changes the exit code. If `limit_s` is given, the grace period also begins after that time without a signal,
-    and a forced exit then counts as a failure.
+    longer changes the exit code. If `limit_s` is given and no signal arrives within that time, the grace period begins
+    anyway, and a forced exit then counts as a failure.
     """
 
     def __init__(self, grace_s: float, limit_s: float | None = None) -> None:

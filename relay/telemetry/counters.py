@@ -1,6 +1,7 @@
 """In-process counters and histograms, stored as plain numbers that `relay.telemetry.series` reads.
 
-OpenTelemetry's synchronous instruments are not used, because each update takes about 6 µs, ten times as long.
+OpenTelemetry's synchronous instruments are not used, because an update takes about 6 µs, ten times as long as updating
+these numbers.
 """
 
 import math

@@ -110,8 +110,8 @@ def _sampled_gauge(name: str, unit: str, labels: tuple[str, ...], description: s
 def _awake_gauge(name: str, unit: str, labels: tuple[str, ...], description: str) -> Instrument:
     """Returns a sampled gauge that is omitted while its database is asleep (idle and disconnected).
 
-    Use it for conditions that can clear without any job changing. That does not wake the database, so the stale sample
-    would keep an alert firing.
+    Use it for conditions that can clear without any job changing. The database does not wake when such a condition
+    clears, so the stale sample would keep an alert firing.
     """
     return replace(_sampled_gauge(name, unit, labels, description), awake_only=True)
 
@@ -132,8 +132,8 @@ def _sampled_values(outbox: OutboxSources, name: str, labels: tuple[str, ...]) -
 def _age_unless_paused(outbox: OutboxSources) -> Values:
     """Returns each destination's backlog age, or 0 if the destination is paused.
 
-    The backlog alert ignores paused destinations, but it cannot do so itself for databases that are aggregated under
-    the label `(others)`, because the label does not show in which database the destination is paused.
+    The backlog alert must ignore paused destinations. The alert rule cannot filter them out for databases that share
+    the label `(others)`, because that label hides which database has paused the destination.
     """
     paused = _sampled_values(outbox, "relay.destination.paused", _DESTINATION)
     ages_s = _sampled_values(outbox, "relay.backlog.age", _DESTINATION)
@@ -143,8 +143,9 @@ def _age_unless_paused(outbox: OutboxSources) -> Values:
 def _urgent_age(outbox: OutboxSources) -> Values:
     """Returns each destination's backlog age, excluding bulk imports (priority 3) and poison messages.
 
-    The sample contains an urgent age only where it may be lower than the plain age, which is the fallback. The metric
-    is an age rather than a flag, so that an import cannot mask another backlog aggregated under the label `(others)`.
+    The sample contains this age only if it may be lower than the overall backlog age, which is used otherwise. The
+    metric is an age rather than a flag, so that one database's import cannot hide another database's backlog when both
+    share the label `(others)`.
     """
     urgent_ages_s = {
         gauge.destination: gauge.value for gauge in outbox.sample() if gauge.name == "relay.backlog.urgent_age"

@@ -42,7 +42,7 @@ LOG_STREAM = LogStream(lambda lines: event(logging.ERROR, "log_lines_dropped", l
 
 
 def configure_logging(level: str, log_format: LogFormat) -> None:
-    """Writes events of `level` and above to standard error; `auto` is text on a terminal, and JSON otherwise.
+    """Logs events of `level` and above to standard error. The format `auto` is text on a terminal, otherwise JSON.
 
     Python's warnings, and what libraries log with level warning or above, are written as the event `library`.
     """

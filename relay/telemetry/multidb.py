@@ -10,7 +10,8 @@ from relay.telemetry.sources import OutboxSources
 
 # The label value for destinations or databases beyond the cardinality limit. It cannot collide with a real name.
 OTHERS_LABEL = "(others)"
-# The series count is databases times destinations, so above this many destinations, fewer databases get a label.
+# With more destinations than this, fewer databases get their own label, because the number of time series is the number
+# of databases times the number of destinations.
 _BASELINE_DESTINATIONS = 10
 
 _Labels = tuple[str, ...]

@@ -114,7 +114,10 @@ class Traces:
         return self._id_generator.trace_id & TraceIdRatioBased.TRACE_ID_LIMIT < self._sampling_bound
 
     def record_discarded(self, jobs: Sequence[DiscardedJob]) -> None:
-        """Records a span for each job that a delivery rule discarded, with the same parent or link as an attempt's."""
+        """Records a span for each job that a delivery rule discarded.
+
+        Like an attempt's span, it is a child of the producer's span or links to it.
+        """
         for job in jobs:
             if not self._sample_next(_traceparent_if_valid(job.traceparent)):
                 continue

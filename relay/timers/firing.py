@@ -15,9 +15,9 @@ _MIN_PAUSE_S = 0.25
 class TimerLoop:
     """The "timers" loop. It runs no query unless `has_timers` returns true, which the heartbeat determines.
 
-    Each heartbeat checks for timers that are due until after the next heartbeat, and wakes this loop. A timer is
-    therefore late only if it becomes due before the first heartbeat after its commit. `on_fired` is called when timers
-    have created jobs.
+    Each heartbeat wakes this loop if a timer will be due soon. It looks further ahead than the next heartbeat, so a
+    timer fires late only if it becomes due between its commit and the first heartbeat after that. `on_fired` is called
+    when timers have created jobs.
     """
 
     def __init__(self, database: Database, *, has_timers: Callable[[], bool], on_fired: Callable[[], None]) -> None:

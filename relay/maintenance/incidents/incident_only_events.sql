@@ -1,5 +1,6 @@
--- Returns the `destinations` at which only the relay's own events (relay.* topics) can be late: such events are
--- waiting, and no other job has waited for `late_s`. Samples `cap` jobs at both ends of each index range.
+-- Returns those of `destinations` whose only late jobs, if any, are the relay's own events (relay.* topics). Such a
+-- destination has a waiting event, and no other job that has waited for `late_s`. Reads only the first and last `cap`
+-- pending jobs of each priority, separately for first attempts and retries.
 --
 -- Running jobs are read only if `running` is true; finding_jobs.sql explains why.
 --

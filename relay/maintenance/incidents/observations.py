@@ -1,4 +1,4 @@
-"""Translates gauges and findings into the input of the incident rules. No I/O."""
+"""Converts gauges and diagnosed problems (findings) into the observations that open and close incidents. No I/O."""
 
 from collections.abc import Collection, Iterable
 
@@ -22,9 +22,10 @@ INCIDENT_CODES: frozenset[FindingCode] = frozenset(
         "capture_rows_unusable",
     }
 )
-# These findings are reported by their own events, and suppress the destination's other findings about waiting jobs.
+# These problems have their own events, so they open no incident. They also hide the destination's other problems with
+# waiting jobs.
 _ESCALATED: frozenset[FindingCode] = frozenset({"destination_failing", "destination_paused"})
-# For each gauge, the value at or above which a finding in INCIDENT_CODES is likely.
+# If a gauge reaches its threshold here, one of the problems in INCIDENT_CODES is likely.
 _SYMPTOM_THRESHOLDS = {
     "relay.backlog.age": LATE_S,
     "relay.backlog.lateness": LATE_S,
@@ -51,7 +52,7 @@ def has_symptoms(sample: Collection[tuple[str, str, str, float]], *, before_slee
 
 
 def affected_destinations(findings: Iterable[Finding]) -> list[str]:
-    """Returns the destinations that have a finding that opens an incident."""
+    """Returns the destinations with a diagnosed problem that can open an incident."""
     return [finding.subject for finding in findings if finding.destination and finding.code in INCIDENT_CODES]
 
 
@@ -74,7 +75,8 @@ def observe(status: Status, *, only_events: Collection[str], now_s: float) -> di
 
 
 def _subject(finding: Finding) -> str:
-    # The prefix prevents collisions with destination names such as `routing`, which cannot contain a colon.
+    # The prefix keeps a subject such as `routing` distinct from a destination of the same name, because destination
+    # names cannot contain a colon.
     return f"table:{printable(finding.subject)}" if finding.code == "capture_broken" else f"outbox:{finding.subject}"
 
 
@@ -95,7 +97,8 @@ def _observe_destination(
 
 
 def _is_working_through_backlog(finding: Finding, destination: DestinationStatus, now_s: float) -> bool:
-    # A sleeping database delivers nothing between scheduled runs, which can be an hour apart, so use the longer window.
+    # A sleeping database delivers nothing between scheduled runs, which can be an hour apart, so use the last hour's
+    # traffic instead of the last 5 minutes'.
     is_between_runs = destination.condition is not None and destination.condition.asleep
     traffic = destination.last_hour if is_between_runs else destination.last_5_min
     if not (destination.done_per_s or (traffic and traffic.success_ratio)):

@@ -1,4 +1,4 @@
-"""Reads the findings of one database, updates its incidents and writes their events."""
+"""Diagnoses one database, updates its incidents (lasting delivery problems) and writes their events."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -18,7 +18,8 @@ from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.incidents import Incident, Observation, Problem, decide, next_check_s
 from relay.telemetry import event
 
-#: How many jobs incident_only_events.sql reads at each end of an index range.
+#: To tell whether a destination's late jobs are all the relay's own events, incident_only_events.sql reads this many of
+#: the first and of the last pending jobs of each priority.
 JOBS_CAP = 25
 # Headlines are truncated, because one that lists five long topics would exceed the limits of chat and paging services.
 _MAX_HEADLINE_LENGTH = 400

@@ -1,6 +1,6 @@
 -- Locks and returns the first unfinished replay with an id above `after`. `ahead_s` is the time until the last job
--- scheduled so far becomes due. `waiting` counts, up to `cap`, the destination's due first attempts at the lowest
--- priority, which replayed jobs use.
+-- scheduled so far becomes due. `waiting` counts, up to `cap`, the destination's due first attempts that have the
+-- lowest priority, as replayed jobs do.
 --
 -- locks   the replay's row, SKIP LOCKED: another replica is advancing a locked replay.
 -- index   replay_running, which is small because few replays run concurrently; job_due.

@@ -21,12 +21,12 @@ from relay.runtime.process import Process
 from relay.runtime.startup import create_pool
 from relay.telemetry import event
 
-# The target rate of findings reads across all databases. Reading the findings costs more than a check for work.
+# The target number of diagnoses per second, across all databases. A diagnosis costs more than a check for work.
 _READS_PER_S = 2.0
 
 
 class FindingsCache:
-    """Refreshes a database's findings while the replica is connected anyway: on a visit, and just before sleep.
+    """Diagnoses a database while the replica is connected anyway: during a periodic check, and just before sleep.
 
     No method raises, because a failure in a dashboard-only feature must not keep a database from being served.
     """
@@ -38,15 +38,15 @@ class FindingsCache:
 
     @property
     def is_due(self) -> bool:
-        """Whether the next visit should read the findings."""
+        """Whether the next periodic check of the sleeping database should refresh the cache."""
         return time.monotonic() - self._read_s >= len(self._process.directory.members) / _READS_PER_S
 
     def invalidate(self) -> None:
-        """Makes the next visit read the findings."""
+        """Makes the next periodic check of the sleeping database refresh the cache."""
         self._read_s = -math.inf
 
     async def sample(self, source: Database | Session) -> bool:
-        """Samples the database's jobs and runs a cheap precheck. Returns True if `read` may find any findings."""
+        """Samples the database's jobs and runs a cheap precheck. Returns True if `read` may find a problem."""
         self._read_s = time.monotonic()
         async with self._catch_errors():
             expected = ExpectedConfig.from_settings(self._process.settings)

@@ -1,4 +1,4 @@
-"""Runs a sleeping database's incident check during a regular visit, so that the database need not wake for it."""
+"""Updates a sleeping database's incidents during its periodic check for work, so that it need not wake for this."""
 
 import asyncio
 

@@ -130,7 +130,7 @@ class DatabaseRunner:
 
     @property
     def poll_age_s(self) -> float:
-        """The seconds since the last poll for jobs or, for a sleeping database, by how much its visit is overdue."""
+        """The seconds since the last poll for jobs. For a sleeping database, how long its next check is overdue."""
         outbox = self.outbox
         return max(
             0.0, time.monotonic() - max(self.lifecycle.checked_until_s, outbox.last_poll_s if outbox else -math.inf)
@@ -138,7 +138,7 @@ class DatabaseRunner:
 
     @property
     def sleep_state(self) -> SleepState:
-        """Whether the database sleeps, when it was last visited, and when the next visit is due."""
+        """Whether the database is asleep, and the times of its last and next check for work."""
         now_s, outbox = time.monotonic(), self.outbox
         seen_s = max(self._visitor.seen_s, outbox.last_poll_s if outbox else -math.inf)
         return SleepState(self.status == "asleep", now_s - seen_s, max(0.0, self.lifecycle.next_visit_at_s - now_s))
@@ -151,7 +151,7 @@ class DatabaseRunner:
 
     @property
     def cached_findings(self) -> CachedFindings:
-        """The findings and sampled jobs of the last visit, which the dashboard shows while the database sleeps."""
+        """The cached diagnosis and sample of jobs, which the dashboard uses while the database sleeps."""
         identities, findings_cache = self._duplicates.identities, self._visitor.findings_cache
         if self.status == "duplicate" and self.name in identities.by_name:
             return CachedFindings(duplicate_of=identities.duplicate_of(self.name))
@@ -161,7 +161,7 @@ class DatabaseRunner:
 
     @property
     def was_visited(self) -> bool:
-        """Whether the first visit to the database has ended, successfully or not."""
+        """Whether the first check of the database for work has ended, successfully or not."""
         return self._visitor.seen_s > -math.inf or self.first_try_done.is_set()
 
     @property
@@ -201,7 +201,7 @@ class DatabaseRunner:
         self.notify()
 
     def publish_findings(self) -> None:
-        """Triggers a heartbeat or a visit, which writes the replica's changed findings to the database."""
+        """Writes the replica's own problems to the database, by triggering a heartbeat or a check for work."""
         self._wake_heartbeat()
         if self.lifecycle.sleeps:
             self.recheck()
@@ -211,7 +211,7 @@ class DatabaseRunner:
             self.outbox.loops.wake(LoopName.HEARTBEAT)
 
     def notify(self) -> None:
-        """Wakes `run`, so that it advances the state machine, for example after the database was given a permit."""
+        """Wakes `run`, so that it advances the state machine, for example once the database is allowed to connect."""
         self._changed.set()
 
     def stop(self, *, abort: bool = False) -> None:
@@ -365,7 +365,8 @@ class DatabaseRunner:
     async def _run_final_check(self, outbox: Outbox) -> None:
         """Runs the final check for work before the database sleeps, after the last outcome is written.
 
-        Health reports and gauges are written first, because that may insert an event, which is a new job.
+        Health reports and gauges are written first, because writing them may insert an event, which is a new job that
+        the check must see.
         """
         await outbox.configured.heartbeat.report_health()
         await outbox.configured.heartbeat.save_state(until_idle=self._process.until_idle)
@@ -377,7 +378,7 @@ class DatabaseRunner:
         self._report_asleep()
 
     async def _cache_findings(self, database: Database, outcome: VisitOutcome) -> None:
-        """Caches the findings before sleep, unless the database will wake again soon or another needs its permit."""
+        """Caches the diagnosis before sleep, unless this database will wake soon or another is waiting to wake."""
         if (findings_cache := self._visitor.findings_cache) is None:
             return
         if outcome.work.due_in_s <= DUE_SOON_S or self._server.awake.has_waiters(time.monotonic()):
@@ -392,8 +393,8 @@ class DatabaseRunner:
     # Conditions for waking the database
 
     def _effective_work(self, outcome: VisitOutcome) -> WorkCheckResult:
-        # Row-level security may hide every job from the work check. Wake the database once, because only
-        # `Outbox.prepare` detects that problem.
+        # Row-level security may hide every job from the query that checks for work. Wake the database once, because
+        # only `Outbox.prepare` detects that problem.
         unchecked = outcome.details is not None and outcome.details.has_row_security and not self._was_awake
         return outcome.work._replace(due_in_s=0.0) if unchecked or self._has_missed_sync(outcome) else outcome.work
 
@@ -440,7 +441,7 @@ class DatabaseRunner:
     # Failure handling and logging
 
     async def _try(self, work: Awaitable[object]) -> None:
-        """Awaits `work` and records any failure. Cancels it on `stop`, or if the lifecycle abandons a slow check."""
+        """Awaits `work` and records any failure. Cancels it on `stop`, or if it is slow and blocks other databases."""
         working, _ = await race(work, self._wait_for_stop_or_timeout())
         if not working.cancelled():
             with self._record_failures():
@@ -490,7 +491,7 @@ class DatabaseRunner:
         self.failure = (reason, message) if reason else self.failure
         if reason is None or reason != self.lifecycle.unserved_reason:
             return
-        # The messages of "unreachable" and "no_room" vary between attempts, so log only the first.
+        # The messages of "unreachable" and "no_room" vary between attempts, so log only the first failure.
         is_repeat = (
             self._logged_failure is not None
             and self._logged_failure[0] == reason

@@ -20,8 +20,8 @@ from relay.runtime.multidb.runner import DatabaseOptions, DatabaseRunner
 from relay.runtime.process import Process
 from relay.tasks import cancel
 
-# How long to wait for newly added databases to be identified before reporting a removed database, which may only have
-# been renamed.
+# A removed database may only have been renamed, so wait up to this long for the identities of newly added databases
+# before reporting the removal.
 _RENAME_WAIT_S = 5.0
 _LIST_ERROR_MESSAGE = "the list of databases is empty, cannot be read or has invalid rows, so databases may be missing"
 
@@ -73,7 +73,7 @@ class DatabaseSupervisor:
         self._reconcile_and_start()
         await self._process.directory.refresh()
         self._error_log.report(self._process.directory)
-        # Use a generic message: this finding is written to every database, and the errors may name other databases.
+        # Use a generic message: this problem is published in every database, and the errors may name other databases.
         cause = _LIST_ERROR_MESSAGE if list_findings(self._process.directory) else None
         findings, now_epoch_s = self._process.findings, time.time()
         recorded = findings.for_visits(now_epoch_s)

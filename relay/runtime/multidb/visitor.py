@@ -62,7 +62,7 @@ def require_usable_schema(schema: SchemaComparison, name: str) -> None:
 
 
 class Visitor:
-    """Checks one database for work (visit.sql, visit_work.sql), and updates its place on the destinations' waitlists.
+    """Checks one database for work (visit.sql, visit_work.sql), and records which destinations it is waiting for.
 
     All times are monotonic.
     """
@@ -93,7 +93,7 @@ class Visitor:
                 await self._load_saved_state(session)
             outcome = await self._check_on_session(session)
             answered_s = time.monotonic()
-            # Skip the findings if work is due, because reading them would delay the wake-up.
+            # Skip the dashboard's diagnosis if work is due, because it would delay the wake-up.
             findings_cache = (
                 self.findings_cache
                 if self.findings_cache and self.findings_cache.is_due and outcome.work.due_in_s > DUE_SOON_S
@@ -152,7 +152,7 @@ class Visitor:
     async def check_work(self, database: Database, *, waking: bool = False) -> VisitOutcome:
         """Reads the database's identity and checks for work, through a pool.
 
-        `waking` is passed to `DatabaseScheduler.blocked_destinations`.
+        `waking` is true if the database is about to wake; see `DatabaseScheduler.blocked_destinations`.
         """
         if not self._section.sleeps:
             return VisitOutcome(_ALWAYS_HAS_WORK, await read_identity(database))
@@ -210,7 +210,7 @@ class Visitor:
 
     def _build_outcome(self, visit: Row, details: VisitRow, began_s: float) -> VisitOutcome:
         self.seen_s = time.monotonic()
-        # Schedule the next visit from when the statement started, since it cannot see jobs committed after that.
+        # Time the next check from the start of the query, because the query cannot see jobs committed after that.
         elapsed_s, section = self.seen_s - began_s, self._section
         delay_s = visit_schedule.next_visit_in_s(
             section.name, time.time() - elapsed_s, every_s=section.visit_s, lag=self._process.visit_lag

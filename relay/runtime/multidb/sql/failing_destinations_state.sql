@@ -2,9 +2,9 @@
 -- previous run ended. The state comes from the rows of live and dead replicas (save_state.sql), and from the
 -- destinations that are marked as failing in this database. The columns after `name` are the fields of `FlowState`.
 --
--- A destination starts half-open (with a probe) if any replica's breaker was not closed, or if it is marked as failing
--- but has no saved failure count. `failures` is the most recently saved number of consecutive failed attempts. `probes`
--- and `window` (the concurrency limit) are the values at the end of the last run.
+-- A destination starts with a half-open circuit breaker if any replica's breaker was not closed, or if it is marked as
+-- failing but has no saved failure count. `failures` is the most recently saved number of consecutive failed attempts.
+-- `probes` and `window` (the concurrency limit) are the values at the end of the last run.
 --
 -- locks   none.
 -- index   none: outbox.replica and the registry are scanned, once in a run.

@@ -2,8 +2,8 @@
 -- first claim, and afterwards gets the holds from each heartbeat. Times are in seconds since the epoch.
 --
 -- A hold is ignored if it began before an operator resumed the destination. Replicas older than 1.3.0 do not store when
--- a hold began, so their holds count only if written at least `alive` after the resume, by which time such a replica
--- has seen the resume.
+-- a hold began. Their holds count only if they were written at least the interval `alive` after the resume, because the
+-- replica has seen the resume by then.
 --
 -- locks   none.
 -- index   destination_pkey; outbox.replica is scanned.

@@ -7,11 +7,11 @@
 -- than `maintenance_every_s`, and when the connection reaches a different database or a restarted server.
 --
 -- The `findings` parameter contains the problems that this replica has found with itself, or null. They expire together
--- with the visit (last_visit.sql). The `findings` column also keeps two facts about the previous visitor until its
--- visit expires: its version, if different (for visitors.sql), and what it serves, if this replica does not serve all
--- of that (for last_visit.sql).
+-- with the visit (last_visit.sql). Until the previous replica's visit expires, the `findings` column also keeps two
+-- facts about that replica. One is its version, if different (for visitors.sql). The other is its destinations and
+-- endpoints, unless this replica serves all of them too (for last_visit.sql).
 --
--- `incidents_due` is true if the visitor should run the incident check, which does not wake the database.
+-- `incidents_due` is true if this replica should run the incident check, which does not wake the database.
 --
 -- The commit is asynchronous, because the next visit rewrites the row if a crash loses it.
 --

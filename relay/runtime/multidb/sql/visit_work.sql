@@ -2,13 +2,14 @@
 --
 -- `due_in_s` is the time until the earliest of: a pending job for one of `destinations` or for a usable endpoint, the
 -- end of a lease or a pause, a job's expiry, and a timer. It is 0 for other work, such as a replay, and null if there
--- is no work. If `sifts` is true, first attempts count as work for a failing endpoint that allows them between its
--- probes (sifting). With `until_idle`, an early try (a retry ahead of its planned time) counts only once it is due,
--- because waiting for one early try after another would keep the run alive throughout an outage.
+-- is no work. Some failing endpoints allow first attempts between their circuit breaker probes. Those attempts count as
+-- work if `sifts` is true. With `until_idle`, an early try (a retry ahead of its planned time) counts only once it is
+-- due, because waiting for one early try after another would keep the run alive throughout an outage.
 --
 -- `due_in_s` ignores the jobs that flow control blocks: first attempts for the destinations in `held`, and retries for
 -- the destinations in `held_retries`. Unless other work is due, the `held` column lists these jobs, with one entry per
--- job_due range: the destination, whether the jobs are retries, and the seconds until the first is due.
+-- destination, priority and kind of attempt. An entry contains the destination, whether the jobs are retries, and the
+-- seconds until the first is due.
 --
 -- `resumed` and `failing` map destinations to the seconds since an operator resumed them, and since they began to fail.
 -- `paused` lists the paused destinations.
