@@ -5,12 +5,14 @@ import time
 
 from relay.database.connection.pool import Database, Transaction
 
-#: `relay check`, the log and an alert report a skew between the local and database clocks that exceeds this value.
+#: If the local and database clocks differ by more than this, the skew is reported in `relay check`, in the log, and by
+#: an alert.
 MAX_CLOCK_SKEW_S = 60.0
-# A clock reading with a longer round trip is imprecise. It is used only as the first reading, or after a clock jump.
+# A reading of the database clock is imprecise if its round trip takes longer than this. Such a reading is ignored,
+# unless it is the first one or the local clock has jumped.
 _MAX_ROUND_TRIP_S = 2.0
-# A larger change of the local clock between two synchronizations counts as a jump. NTP's gradual corrections are
-# smaller.
+# If the local clock is shifted by more than this between two synchronizations, it has jumped. NTP's gradual corrections
+# are smaller.
 _JUMP_S = 5.0
 
 

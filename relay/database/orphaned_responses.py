@@ -50,7 +50,7 @@ async def clear_all(
     is saved count toward the limit, so repeated calls always finish.
     """
     locked, batches = list[int](), 0
-    # The scan comes first because it queues the locked responses that it finds.
+    # Scan before draining the queue, because the scan adds jobs to the queue if their responses are locked.
     for stage in (_scan_once(database), _drain_queue(database, locked)):
         async for progress_is_saved in stage:
             between_batches()
@@ -81,7 +81,10 @@ async def clear_next(database: Database, after: Cursor) -> Cursor | None:
 
 
 async def _scan_once(database: Database) -> AsyncIterator[bool]:
-    """Completes the one-time scan if necessary. Between batches, yields whether its progress is saved."""
+    """Scans all attempts for orphaned responses, unless an earlier scan has finished and is still valid.
+
+    Between batches, yields whether the scan's progress was saved.
+    """
     [scan] = await database.fetch("orphan_scan_read", {})
     cursor, finished = scan.into(Cursor), scan.finished
     while not finished:

@@ -36,8 +36,8 @@ def row_maker(columns: tuple[bytes | None, ...]) -> RowMaker:
     """Returns a row factory for results with these column names, as reported by libpq."""
     # A column without a usable name, such as `?column?`, can be read only by its position.
     named = namedtuple("Row", [(name or b"").decode() for name in columns], rename=True)  # type: ignore[misc]  # noqa: PYI024
-    # Copy only the named tuple's attributes. Its constructor is written in Python, and is too slow to run for every
-    # claimed job.
+    # Copy the named tuple's field accessors instead of subclassing it. Its constructor is written in Python, and is too
+    # slow to run for every claimed job.
     attributes = {name: getattr(named, name) for name in ("_fields", *named._fields)}
     return type("Row", (Row,), {"__slots__": (), **attributes})
 

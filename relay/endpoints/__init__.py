@@ -16,7 +16,8 @@
 | counts, summary                  | Aggregate all endpoints for the status and the gauges   |
 
 To *seal* an endpoint is to encrypt its credentials. A *probing* endpoint has an open circuit breaker, and gets only
-occasional test requests (probes). A *sifting* endpoint also gets first attempts between its probes.
+occasional test requests (probes). A *sifting* endpoint also gets jobs that have not been attempted yet, in case it
+fails only some jobs.
 
 See also the `endpoints` modules in cli, config, database.schema, demo, http, model, operator, testing and web.admin.
 The pages for tenants are in web.portal. docs/design/endpoints.md explains the design.

@@ -6,8 +6,9 @@ from relay.endpoints.tenant_slots import TenantSlots
 from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD
 
-# During a mass failure (very many failing endpoints), failing endpoints get only probes, and are evicted from the
-# cache. The state persists for this long, because the evictions would otherwise make it appear to end immediately.
+# During a mass failure (very many failing endpoints), failing endpoints get only occasional test requests, and are
+# evicted from the cache. A mass failure is assumed to last at least this long, because the evictions would otherwise
+# make it appear to end immediately.
 _MASS_FAILURE_LINGER_S = 10.0
 
 
@@ -22,8 +23,8 @@ class EndpointBudgets:
     def in_mass_failure(self, now_s: float, sifting: int = 0) -> bool:
         """Whether very many endpoints are failing, or were recently.
 
-        Considers this replica's failing endpoints, and `sifting`: the number of one database's failing endpoints that
-        still get first attempts.
+        Two counts can show this: the failing endpoints on this replica, and `sifting`. The latter is the number of
+        endpoints in one database that are failing but are still sent new jobs.
         """
         if self.slots.allocator.is_mass_failure or sifting > MASS_FAILURE_THRESHOLD:
             self._mass_failure_until_s = now_s + _MASS_FAILURE_LINGER_S

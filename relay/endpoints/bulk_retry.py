@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from relay.database.connection.pool import Transaction
 
-#: The number of jobs scanned per batch and priority.
+#: The maximum number of jobs of each priority that one batch scans.
 BATCH_SIZE = 500
 _PRIORITIES = 4
 
@@ -35,7 +35,7 @@ class RetryBatch(NamedTuple):
 
 
 async def retry_batch(transaction: Transaction, scan: RetryScan, *, actor: str, why: str | None) -> RetryBatch:
-    """Makes the next batch of jobs in backoff due. The caller must wake the replicas."""
+    """Ends the backoff of the next batch of jobs, so that they are due now. The caller must wake the replicas."""
     ids, next_scan = list[int](), None
     while next_scan is None and scan.priority < _PRIORITIES:
         rows = await transaction.fetch("retries", {**scan._asdict(), "batch_size": BATCH_SIZE})

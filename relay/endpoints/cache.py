@@ -27,28 +27,28 @@ _IDLE_TTL_S = 60.0
 # Bounds the cost of `trim`, since thousands of endpoints may be busy. One call skips at most this many busy endpoints,
 # and the next call continues after them.
 _MAX_SKIPPED_PER_TRIM = 200
-# The minimum interval between logs of unusable endpoints, because one missing encryption key can affect thousands.
+# Unusable endpoints are logged at most once per this interval, since one missing encryption key can affect thousands.
 _LOG_INTERVAL_S = 60.0
-# How long a failure to load an endpoint is reported. If the problem persists, the poller hits it again within this
-# time.
+# How long `unusable_reason` keeps reporting a failure to load an endpoint. If the problem persists, the poller runs
+# into it again within this time.
 _UNUSABLE_TTL_S = 60.0
 
 _parse_stored_filter = functools.lru_cache(maxsize=256)(functools.partial(validate_filter, stored=True))
 
 
 class ScreenedJobs(NamedTuple):
-    """The claimed jobs that may be sent, and the settlements that release or discard the rejected jobs."""
+    """The claimed jobs that may be sent, and for each rejected job, the outcome that requeues or discards it."""
 
     jobs: list[Job]
     rejected: list[Settlement]
 
 
 class EndpointCache:
-    """Caches loaded endpoints, and keeps `served` in sync with them.
+    """Caches loaded endpoints, and mirrors them in `served`, the set of destinations that the engine delivers to.
 
     In addition to idle endpoints, the cache holds at most `max_busy` endpoints for which `is_busy` is true. Two kinds
-    of endpoints are never evicted: those still waiting for their first claim (`is_new`), and pinned endpoints until
-    `has_served_all_ranges` is true; see `relay.endpoints.pins`.
+    of endpoints are never evicted to make room: those still waiting for their first claim (`is_new`), and those that
+    `relay.endpoints.pins` has pinned to prevent starvation. A pin ends when `has_served_all_ranges` is true.
     """
 
     def __init__(
@@ -74,8 +74,8 @@ class EndpointCache:
         # When each endpoint last had work, in LRU order (oldest first).
         self._used_s: OrderedDict[str, float] = OrderedDict()
         self._probing: set[str] = set()
-        #: The failing endpoints that still get first attempts between their probes ("sifting"). Their rows can change
-        #: without a version increment.
+        #: The failing endpoints that are still sent new jobs, in addition to test requests. Their rows can change
+        #: without a version increment, so the poller reloads them periodically.
         self.sifting: set[str] = set()
         self._logged_s = -math.inf
         self._last_unusable = -math.inf, ""
@@ -90,7 +90,7 @@ class EndpointCache:
 
     @property
     def active_probes(self) -> int:
-        """The number of endpoints whose probe is queued or in flight on this replica."""
+        """The number of failing endpoints whose probe (a test request) is queued or in flight on this replica."""
         return sum(map(self._is_busy, self._probing))
 
     @property
@@ -141,7 +141,7 @@ class EndpointCache:
         return screened
 
     def end_probing(self, name: str) -> None:
-        """Ends probing for an endpoint that has responded, so that its requests count toward `max_attempts` again."""
+        """Marks a failing endpoint as healthy, so that its requests count toward `max_attempts` again."""
         self.sifting.discard(name)
         if name in self._probing and (context := self._endpoint_context(name)) is not None:
             self._probing.remove(name)

@@ -87,8 +87,9 @@ def format_summary(counts: Census, *, with_jobs: bool = True) -> str:
 def detect_outage(counts: Census, delivered_per_h: float) -> Advice | None:
     """Returns advice if so many endpoints are failing together that their tenants are unlikely to be the cause.
 
-    An endpoint without jobs cannot fail. If most endpoints rarely get a job, a second rule therefore detects the
-    outage: more tenants started failing in the last hour than jobs are delivered per hour.
+    The first rule is that most active endpoints are failing. But an endpoint without jobs cannot fail, so that rule
+    misses an outage if most endpoints rarely get a job. The second rule covers this case: the number of tenants that
+    started failing in the last hour exceeds the number of jobs delivered per hour.
     """
     if counts.failing_tenants >= _MIN_OUTAGE_TENANTS and counts.failing > counts.healthy:
         cause = f"{counts.failing:,} of {counts.failing + counts.healthy:,} active endpoints are failing"

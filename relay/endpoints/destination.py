@@ -45,8 +45,8 @@ def to_destination(
 def _signature(scheme: SignatureScheme, secret_texts: tuple[str, ...]) -> Signature:
     """Returns the scheme's signature settings, filled in with the endpoint's secrets.
 
-    A header without a separator fits only one HMAC. It uses the oldest secret, which the receiver is sure to have
-    during a secret rotation.
+    If the scheme defines no separator between signatures, its header can hold only one. That signature uses the oldest
+    secret, which the receiver is sure to have during a secret rotation.
     """
     keys = [endpoint_key(text) if scheme.decodes_secret else text.encode() for text in secret_texts]
     if not scheme.template.separator:

@@ -161,7 +161,7 @@ async def _delete(scope: TenantScope, batch: Sequence[Row], *, wait_for_locks: b
 
 
 async def _erase(scope: TenantScope, batch: Sequence[Row], *, wait_for_locks: bool) -> list[int]:
-    """Erases the jobs that are still finished. Finished jobs are not part of a lane, so no lane lock is needed."""
+    """Erases the jobs unless they were requeued since the scan. Finished jobs block no others, so no lane is locked."""
     parameters = {
         "ids": [job.id for job in batch],
         "destinations": [job.destination for job in batch],

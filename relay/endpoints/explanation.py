@@ -19,9 +19,9 @@ class EndpointCondition:
 
     `sealed` is false while a change made in SQL waits for a replica to encrypt it. `first_run_at` is the earliest due
     time of the pending jobs, and `blocking_job` is the first dead letter that blocks its entity. A disabled endpoint
-    still queues new jobs until `collects_until`. `sifts` means that the failing endpoint gets first attempts between
-    its probes. `learned` is the adaptive limit that a replica recently reported. `retried_topics` are the topics of the
-    next retries.
+    still queues new jobs until `collects_until`. `sifts` means that the endpoint is failing but is still sent new jobs,
+    in addition to test requests (probes). `learned` holds the adaptive concurrency and rate limits that a replica
+    recently reported. `retried_topics` are the topics of the next retries.
     """
 
     state: EndpointState
@@ -72,9 +72,10 @@ def blocked_reason(endpoint: EndpointCondition) -> str | None:
 
 
 def is_at_capacity(endpoint: EndpointCondition) -> bool:
-    """Whether jobs are waiting because of an adaptive limit.
+    """Whether jobs are waiting because replicas have lowered the concurrency or rate for an overloaded endpoint.
 
-    Brief failures do not count as an outage, because requests that test a higher limit are expected to fail.
+    An endpoint that has been failing only briefly still counts as being at capacity, because requests that test a
+    higher limit are expected to fail.
     """
     can_send = endpoint.state == "active" and endpoint.sealed and not endpoint.fault and not endpoint.sifts
     is_brief = (

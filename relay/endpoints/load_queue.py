@@ -8,11 +8,12 @@ fans out to all tenants.
 from collections.abc import Mapping
 from itertools import islice
 
-#: The maximum number of endpoints loaded per batch. While this many are already waiting for a claim, the next batch is
-#: loaded only after the same number of claims.
+#: The maximum number of endpoints loaded per batch. If this many loaded endpoints are already waiting for their jobs to
+#: be claimed, no more are loaded until this many claims have run.
 LOAD_BATCH_SIZE = 200
-# The batch size while requests are queued for handshakes. Loading and claiming for 200 endpoints blocks the event loop
-# for tens of milliseconds, which gains nothing then. An event for all tenants would cause many such stalls in a row.
+# The batch size while requests are queued to open a connection. Loading 200 endpoints and claiming their jobs blocks
+# the event loop for tens of milliseconds, and the jobs would only join that queue. An event for all tenants would cause
+# many such stalls in a row.
 _CONGESTED_BATCH_SIZE = 20
 _MAX_QUEUED = 2_000
 
@@ -21,7 +22,7 @@ class LoadQueue:
     """The names of the endpoints that wait to be loaded."""
 
     def __init__(self) -> None:
-        # The endpoints with a new job, as ordered sets: by the time they were first added, and last added.
+        # The endpoints with a new job, in two ordered sets: sorted by their first `add` call, and by their latest.
         self._by_first_added: dict[str, None] = {}
         self._by_last_added: dict[str, None] = {}
         # The endpoints found by the background scan, each mapped to whether it has an overdue job.
@@ -55,11 +56,12 @@ class LoadQueue:
         """Removes and returns the endpoints to load now, each mapped to whether the scan found an overdue job.
 
         `due` is the number of loaded endpoints that are waiting for a claim. `candidates_served` is the running total
-        of claims, counted per endpoint.
+        of claims, where a claim for N endpoints counts as N.
         """
         batch_size = _CONGESTED_BATCH_SIZE if congested else LOAD_BATCH_SIZE
         room = batch_size - due
-        # Endpoints with a backlog are due again after every claim, so force some room once enough claims have run.
+        # Endpoints with a backlog are due again after every claim, and could keep all others from being loaded. So once
+        # enough claims have run, make room for half a batch anyway.
         if candidates_served - self._served_at_last_load >= batch_size:
             room = max(room, batch_size // 2)
         # Wait until there is room for half a batch or the whole queue, to avoid many small loads.

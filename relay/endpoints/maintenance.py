@@ -24,7 +24,7 @@ from relay.rules.cooldown import Cooldown
 
 _BATCH_SIZE = 500
 _LANES_PER_BATCH = 1000
-# After each step, lane repair pauses for at least this multiple of the step's duration.
+# After each batch, `LaneRepair` pauses for at least this multiple of the time that the batch took.
 _REPAIR_PAUSE_FACTOR = 20
 # The pause between checks for long-paused endpoints and old jobs, as a multiple of `sweep_s`.
 _IDLE_FACTOR = 12
@@ -63,8 +63,8 @@ class EndpointMaintenance:
     async def run_tasks(self) -> float:
         """Runs one batch of an endpoint's maintenance tasks, which are rows of outbox.endpoint_chore.
 
-        A task discards the jobs of a deleted endpoint, retries jobs, or unblocks lanes after `on_dead` has changed to
-        `skip`. The loop sleeps until a poll finds a task.
+        A task discards the jobs of a deleted endpoint, retries jobs, or unblocks the jobs behind dead letters after
+        `on_dead` has changed to `skip`. The loop sleeps until a poll finds a task.
         """
         [rows] = await self._database.transact(("endpoint_chore", {"after": self._task_cursor}))
         if not rows:
@@ -92,7 +92,7 @@ class EndpointMaintenance:
         return 0.0
 
     async def _retry(self, name: str, requested_at: datetime) -> bool:
-        """Makes the next batch of jobs due. Returns whether there may be more."""
+        """Ends the backoff of the endpoint's next batch of jobs. Returns whether there may be more."""
         scan = self._retry_scan
         if scan is None or (scan.destination, scan.started_at) != (name, requested_at):
             scan = bulk_retry.RetryScan(name, requested_at)
@@ -167,7 +167,7 @@ class TenantEraser:
 
 
 class LaneRepair:
-    """Repairs stranded endpoint lanes: lanes whose first job is still blocked although no job precedes it.
+    """Repairs endpoint lanes (per-entity job queues) whose first job is still blocked although no job precedes it.
 
     The scan is always throttled, because endpoints in an outage may have millions of lanes.
     """

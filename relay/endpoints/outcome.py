@@ -20,11 +20,12 @@ from relay.model.destination import Learned
 
 
 class EndpointOutcome(NamedTuple):
-    """The combined outcome of one endpoint's attempts in a settle batch.
+    """The combined outcome of one endpoint's attempts, within a batch of outcomes that are recorded together.
 
-    `failures` counts the failed attempts since the last one with `responded` set. `error` is the last attempt's error,
-    or None if it succeeded. `wait_s` is the longest Retry-After, if any. `retry_s` is the retry delay of the last
-    attempt's job. `job_failed` and `learned` are copied from the last attempt's `EndpointSignal`.
+    `failures` counts the failed attempts since the endpoint last gave a healthy response (`responded`). `error` is the
+    last attempt's error, or None if it succeeded. `wait_s` is the longest Retry-After, if any. `retry_s` is the retry
+    delay of the last attempt's job. `job_failed` (the endpoint is reachable but failed the job) and `learned` (adaptive
+    limits) also come from the last attempt.
     """
 
     name: str

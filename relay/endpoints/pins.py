@@ -1,9 +1,9 @@
 """Pins some busy endpoints in a full cache, so that repeated eviction cannot starve them. No I/O.
 
-An evicted endpoint loses its place in the queue for a connection, and its claim count. The scan reloads it, but it
-could be evicted again every time. Endpoints are therefore *pinned* round-robin, in name order, until each of their
-index ranges (priority, first attempt or retry) has been served. Pinning all endpoints would stall the scan behind
-thousands of hanging receivers.
+An evicted endpoint loses its place in the queue for a connection, and its claim count. The background scan reloads the
+endpoint, but it could be evicted again every time. Endpoints therefore take turns at being *pinned*, in name order. A
+pin lasts until claims have served every kind of due job: first attempts and retries of each priority. If all endpoints
+were pinned, thousands of hanging receivers could stall the scan.
 """
 
 from collections.abc import Callable, Iterable
@@ -17,7 +17,8 @@ class CachePins:
     def __init__(self, waits: Callable[[str], bool]) -> None:
         self._waits = waits
         self._pinned: set[str] = set()
-        # The name pinned last, and the next candidates from the current scan: the names after it, wrapping around.
+        # The endpoint that was pinned last, and the endpoints to pin next. These are the names from the current scan
+        # that follow it in name order, wrapping around at the end.
         self._last_pinned = ""
         self._candidates: list[tuple[bool, str]] = []
 
@@ -32,7 +33,10 @@ class CachePins:
         ]
 
     def on_new_scan(self) -> None:
-        """Reassigns unneeded pins to the next candidates. The previous scan's endpoints must already be loaded."""
+        """Unpins the endpoints that no longer wait to be served, and pins the next candidates in their place.
+
+        The endpoints that the previous scan found must already be loaded.
+        """
         self._pinned = set(filter(self._waits, self._pinned))
         for _, name in self._candidates[: MAX_PINNED - len(self._pinned)]:
             self._pinned.add(name)

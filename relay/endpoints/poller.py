@@ -2,11 +2,13 @@
 
 The *poll* reads the newest due jobs. The *scan* slowly iterates over all endpoints that have pending jobs.
 
-| Trigger | Finds                                             | When                                    |
-|---------|---------------------------------------------------|-----------------------------------------|
-| NOTIFY  | An endpoint with a new job                        | Immediately, while the idle flag is set |
-| Poll    | Newly due jobs, changed endpoints and due probes  | Every 25 ms to `poll_s` without NOTIFY  |
-| Scan    | All other due jobs: late commits and old backlogs | One batch per second, faster if needed  |
+| Trigger | Finds                                             | When                                     |
+|---------|---------------------------------------------------|------------------------------------------|
+| NOTIFY  | An endpoint with a new job                        | Immediately, while inserts send a NOTIFY |
+| Poll    | Newly due jobs, changed endpoints and due probes  | Every 25 ms to `poll_s`                  |
+| Scan    | All other due jobs: late commits and old backlogs | One batch per `poll_s`, faster if needed |
+
+While every new job sends a NOTIFY, the poll and the scan slow down to `idle_poll_s`.
 """
 
 import math
@@ -24,7 +26,7 @@ from relay.rules.backoff import next_backoff_s
 from relay.rules.cooldown import Cooldown
 
 _MIN_PAUSE_S = 0.025
-# A poll, or a batch of an expedited scan, is followed by a pause of this multiple of its query time.
+# After each poll, and each batch of an expedited scan, the poller pauses for this multiple of the query's duration.
 _PAUSE_FACTOR = 3
 _LONG_LOOKBACK_EVERY_S = 0.5
 _POLLED_JOBS = 1_000
@@ -32,8 +34,8 @@ _SCAN_BATCH_SIZE = 1_000
 # The maximum number of concurrent probes (test requests to failing endpoints) that the poller starts.
 _MAX_PROBES = 200
 _LOAD_PAUSE_S = 0.005
-# A failing endpoint that still gets first attempts between its probes ("sifting") is reloaded at this interval, because
-# it may have recovered on another replica.
+# A failing endpoint that is still sent new jobs ("sifting") is reloaded at this interval, because it may have recovered
+# on another replica.
 _RELOAD_S = 1.0
 
 
@@ -58,8 +60,8 @@ class EndpointPoller:
 
     `seal` encrypts the credentials of endpoints that were written in SQL. `on_maintenance` is called when an endpoint
     has a maintenance task. `congested` returns whether requests are queued to open a connection. `in_mass_failure`
-    takes the number of sifting endpoints, and returns whether so many endpoints are failing that they should get only
-    probes.
+    takes the number of failing endpoints that are still sent new jobs. It returns whether so many endpoints are failing
+    that they should get only test requests (probes).
     """
 
     def __init__(
@@ -115,7 +117,7 @@ class EndpointPoller:
         self._expedited_passes = 2
 
     async def step(self) -> float:
-        """Runs the poll, the scan and the load, each if it is due; returns the seconds until the next step."""
+        """Polls, scans and loads queued endpoints, each only if due. Returns the seconds until the next step."""
         if time.monotonic() >= max(self._next_poll_s, self._earliest_poll_s):
             await self._poll_and_plan()
         if time.monotonic() >= self._next_scan_s and not self._load_queue.has_scan_results:
@@ -130,7 +132,7 @@ class EndpointPoller:
         return max(0.0, next_s - time.monotonic())
 
     async def _reload_sifting(self) -> None:
-        """Reloads the failing endpoints that still get first attempts. Evicts any that are idle or now ineligible."""
+        """Reloads the failing endpoints that are still sent new jobs. Evicts any that are idle or no longer qualify."""
         if time.monotonic() >= self._next_reload_s:
             self._cache.drop_idle(self._cache.sifting)
             if names := list(self._cache.sifting):
@@ -141,7 +143,8 @@ class EndpointPoller:
             self._next_reload_s = min(self._next_reload_s, time.monotonic() + _RELOAD_S)
 
     async def _poll_and_plan(self) -> None:
-        # Reset the deadline first, to keep a `poll_in` call made during the poll. If the poll fails, retry immediately.
+        # Reset the next poll time before polling, so that a `poll_in` call during the poll is not overwritten. If the
+        # poll fails, `wait_s` stays 0, so the poll is retried immediately.
         self._next_poll_s, wait_s = math.inf, 0.0
         try:
             wait_s = await self._poll()
@@ -181,7 +184,7 @@ class EndpointPoller:
         return sealed > 0 or changed.endpoints == LOAD_BATCH_SIZE
 
     async def _take_probes(self) -> float:
-        """Loads endpoints whose probe is due; returns the seconds until it should be called again."""
+        """Loads failing endpoints that are due for a test request. Returns the seconds until the next call."""
         room = _MAX_PROBES - self._cache.active_probes
         return 0.0 if room > 0 and await self._load([], probes=room) else self._poll_s
 
@@ -235,8 +238,9 @@ class EndpointPoller:
     def _request_claims(self, names: Iterable[str]) -> None:
         """Requests claims for endpoints found by a poll or scan, and queues those that are not loaded yet.
 
-        Unlike `request_claim`, leaves the search hint of a cached endpoint unchanged. A NOTIFY is sent only once, but
-        polls and scans keep reporting a job until it is claimed.
+        Unlike `request_claim`, this keeps a cached endpoint's `default_range_only` hint, which limits the next claim to
+        first attempts at the default priority. That is safe because polls and scans keep reporting a job until it is
+        claimed, whereas a NOTIFY is sent only once.
         """
         for name in names:
             if name in self._cache:

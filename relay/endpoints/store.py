@@ -74,7 +74,7 @@ class EndpointStore:
         return ChangedEndpoints(len(rows), unsealed, [row.name for row in rows if row.due and not row.unsealed])
 
     async def load(self, names: Sequence[str], *, probes: int) -> list[StoredEndpoint]:
-        """Loads the named endpoints that can receive jobs now, plus up to `probes` others whose probe is due."""
+        """Loads the named endpoints that can receive jobs now, plus up to `probes` others due for a test request."""
         parameters = {**self._keys, "names": list(names), "probes": probes, "lease_s": self._lease_s}
         [rows] = await self._database.transact(("endpoint_load", parameters))
         return [StoredEndpoint(*row) for row in rows]

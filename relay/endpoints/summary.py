@@ -41,7 +41,7 @@ def counts_statement(cap: int) -> tuple[str, Parameters]:
 
 
 def merge_full_count(counts: Census, count: BacklogCount | None) -> Census:
-    """Replaces capped job counts with the numbers from a full count of the backlog, unless those are lower."""
+    """Replaces capped job counts with the totals that a replica saved in outbox.backlog, unless those are lower."""
     if count is None:
         return counts
     job_counts, more = count.for_destination(ALL_ENDPOINTS), not count.complete

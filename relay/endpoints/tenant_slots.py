@@ -3,10 +3,10 @@
 This extends `relay.engine.flow.fair_slots` in two ways.
 
 **Each tenant has a slot limit** across all its endpoints. While less than a quarter of the slots is free, the limit is
-reduced to an equal share among the tenants that hold or wait for slots. An eighth of the slots is off limits to slow
-endpoints, so other tenants' slow endpoints cannot push a tenant's share below its part of that eighth. While only a
-tenant's fast endpoints hold slots, its slow and failing endpoints may exceed the share, because they could otherwise
-starve.
+reduced to an equal share among the tenants that hold or wait for slots. Two exceptions apply. Slow endpoints cannot use
+one eighth of the slots, so a fast endpoint can always get an equal share of that eighth, however many tenants have slow
+endpoints. And if all of a tenant's slots are held by its fast endpoints, its slow or failing endpoints may get a slot
+beyond the tenant's share, because they could otherwise starve.
 
 **Each tenant has one position in the wait queues**, regardless of how many endpoints it has. Its other endpoints wait
 behind the endpoint in that position, and get no additional slots meanwhile. Failing endpoints and slow endpoints have
@@ -15,8 +15,8 @@ separate positions, because their queues move slowly.
 
 from relay.engine.flow.fair_slots import FairSlots, SlotAllocation
 
-# Scales the rounds in which failing endpoints get slots. In a mass failure, many probes become due together, and larger
-# but rarer rounds let them share claim and settle statements at the same overall rate.
+# When very many endpoints are failing, they get slots in periodic rounds. This factor multiplies both the slots per
+# round and the time between rounds. The overall rate stays the same, but more jobs can share each SQL statement.
 _ROUND_SCALE = 10
 
 
@@ -85,7 +85,10 @@ class TenantSlots(FairSlots):
         self._promotable.clear()
 
     def _room(self, allocation: SlotAllocation) -> int:
-        """Returns how many more slots the tenant may take for this endpoint. A wait queue position counts as a slot."""
+        """Returns how many more slots the tenant may take for this endpoint.
+
+        Each position that the tenant occupies in the shared wait queues counts as a slot in use.
+        """
         limit = self._limit
         if self.taken > self._three_quarters:
             limit = min(

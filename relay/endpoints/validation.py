@@ -13,7 +13,8 @@ from relay.rules.requests.signing import endpoint_key
 from relay.text.escaping import printable_json
 from relay.text.json_text import read_json
 
-# outbox.check_endpoint enforces the same two size limits, but measures headers as JSON text. It has no MAX_HEADERS.
+# The SQL function outbox.check_endpoint also enforces MAX_URL_LENGTH and MAX_HEADER_BYTES, but measures the headers as
+# JSON text. It does not limit the number of headers.
 MAX_URL_LENGTH = 2_048
 MAX_HEADER_BYTES = 8_192
 MAX_HEADERS = 20

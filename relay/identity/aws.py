@@ -15,8 +15,9 @@ from relay.identity.token import Token, validate_token
 SESSION_NAME = "outbox-relay"  # the session name of an assumed role, shown in CloudTrail
 DATABASE_TOKEN_S = 900  # RDS rejects older tokens
 MAX_LIFETIME_S = 43_200  # the maximum role session duration; also assumed for keys without an expiry
-# Credentials that expire within this time are loaded from scratch. After a failed refresh, botocore hides the error and
-# waits for minutes, even past the expiry. Reloading exposes the error and detects a recovery immediately.
+# Credentials that expire within this time are reloaded instead of being left for botocore to refresh. After a failed
+# refresh, botocore hides the error and does not retry for minutes, even if the credentials expire. Reloading exposes
+# the error and detects a recovery immediately.
 RELOAD_MARGIN_S = 300
 
 # These services sign the path unchanged, as an object key. All other services normalize and double-encode it.
@@ -115,7 +116,8 @@ class Aws:
         self._region = self._region or own_region
         if not self._region:
             raise IdentityError("the region of AWS is unknown: set AWS_REGION, or for a destination auth.aws.region")
-        # A private network may reach only its own region's STS endpoint, whose credentials also work in other regions.
+        # Call STS in this process's own region, because a private network may not reach any other. The resulting
+        # credentials also work in other regions.
         session.set_config_variable("region", own_region or self._region)
         retries = {"mode": "standard", "total_max_attempts": 2}
         session.set_default_client_config(Config(connect_timeout=TIMEOUT_S, read_timeout=TIMEOUT_S, retries=retries))

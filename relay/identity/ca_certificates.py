@@ -25,7 +25,10 @@ _HASHED_FILE_NAME = re.compile(r"[0-9a-f]{8}\.[0-9]+")
 
 
 def find_ca_file() -> str | None:
-    """Returns Python's CA bundle, the system's or certifi's, or None if SSL_CERT_FILE or SSL_CERT_DIR is set."""
+    """Returns the path of the first available CA bundle: Python's default, then the system's, then certifi's.
+
+    Returns None if SSL_CERT_FILE or SSL_CERT_DIR is set.
+    """
     if _overriding_variables():
         return None
     files = (ssl.get_default_verify_paths().cafile, *SYSTEM_FILES, certifi.where())

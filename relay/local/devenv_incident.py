@@ -1,6 +1,7 @@
-"""An example incident for the dashboard: billing temporarily fails `order.paid`, which blocks those orders' tickets.
+"""An example incident for the dashboard: the billing receiver temporarily fails every `order.paid` job.
 
-The incident runs live in its own database: a shop inserts jobs, and a replica with default retry settings sends them.
+Each failure blocks the same order's later `ticket.issued` job. The incident runs live in its own database: a shop
+inserts jobs, and a replica with default retry settings sends them.
 """
 
 import base64

@@ -119,14 +119,17 @@ class Listener(ThreadingHTTPServer):
             raise self._error
 
     def record(self, handler: "_Handler", body: bytes, signature: str, response: Response) -> Received:
-        """Prints and returns a request before the response is sent, and tracks it for duplicate and order checks."""
+        """Prints a request, remembers it for the duplicate and order checks, and returns its record.
+
+        Called before the response is sent.
+        """
         path, headers = handler.path, handler.headers
         entity_key, key = headers.get("Relay-Entity-Key"), headers.get("Idempotency-Key")
         sequence = parse_int_header(headers.get("Relay-Sequence"))
         lane = path, headers.get("Relay-Database"), entity_key
         text, encoded = text_or_base64(body)
         with self._lock:
-            # Check for a closed connection only here, because the client can time out while we wait for the lock.
+            # Check for a closed connection after taking the lock, because the client can time out during that wait.
             duration_s, closed = time.monotonic() - handler.started_s, handler.closed()
             highest_sequence = self._highest_sequence.get(lane, 0)
             received = Received(

@@ -48,8 +48,8 @@ class Sandbox:
         with contextlib.ExitStack() as undo:
             with _defer_sigint():
                 self.path = Path(tempfile.mkdtemp(prefix="outbox-relay-", dir=_temporary_folder()))
-                # Remove the folder here on error: a Ctrl-C kills the guard too if it has not yet started its own
-                # session.
+                # If startup fails, remove the folder without relying on the watchdog process (`guard.py`). Ctrl-C also
+                # kills the watchdog if it has not yet started its own session.
                 undo.callback(shutil.rmtree, self.path, ignore_errors=True)
                 self.path.chmod(0o711)
                 self._guard = subprocess.Popen(

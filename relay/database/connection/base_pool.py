@@ -16,7 +16,7 @@ logging.getLogger("psycopg.pool").addFilter(lambda record: not str(record.msg).s
 
 
 class BasePool(AsyncConnectionPool[Connection]):
-    """A pool that connects with `login`, and replaces connections that are older than `max_age_s` when returned.
+    """A pool that connects with `login`. When a connection older than `max_age_s` is returned, the pool replaces it.
 
     `options` are passed to `Connection.connect`, and `settings` to psycopg_pool.
     """
@@ -32,8 +32,8 @@ class BasePool(AsyncConnectionPool[Connection]):
             # Start small, and let `getconn` raise the limit later. Otherwise, psycopg_pool would open a second
             # connection if the first request arrived while the first connection was still being opened.
             max_size=min_size or max_size,
-            # `putconn` enforces the maximum age. psycopg_pool would close an old connection even if no replacement
-            # could be opened.
+            # Disable psycopg_pool's age limit, and enforce it in `putconn` instead. psycopg_pool would close an old
+            # connection even if no replacement could be opened.
             max_lifetime=math.inf,
             **settings,
         )
@@ -53,7 +53,7 @@ class BasePool(AsyncConnectionPool[Connection]):
         return await super().getconn(timeout)
 
     async def putconn(self, conn: Connection) -> None:
-        """Accepts a returned connection. Closes it if too old, unless a new one would have to wait for a token."""
+        """Takes back a connection. Closes it if too old, unless a replacement would have to wait for a login token."""
         if conn.age_s() >= self._max_age_s and not self._login.needs_token():
             await conn.close()
         await super().putconn(conn)

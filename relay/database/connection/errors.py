@@ -10,18 +10,18 @@ from psycopg_pool import PoolTimeout
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
 from relay.text.escaping import printable, printable_sql
 
-# Transient conflicts, after which the transaction can be retried: it lost a race with another transaction or hit a row
-# lock, or outbox.write_event could not insert an event while outcomes were being recorded.
+# Transient conflicts, after which the transaction can be retried. Usually it lost a race with another transaction or
+# hit a row lock. outbox.write_event also raises one if it cannot insert an event while delivery outcomes are recorded.
 CONFLICT_ERRORS = (
     errors.UniqueViolation,
     errors.DeadlockDetected,
     errors.LockNotAvailable,
     errors.SerializationFailure,
 )
-# The SQLSTATEs of the warnings that the relay's SQL functions raise: an event could not be written, or a redefined
-# capture no longer produces events for its subscribers. Neither warning aborts the transaction.
+# The SQLSTATEs of the warnings that the relay's SQL functions raise: an event could not be written, or a table's change
+# capture was redefined and no longer produces events for its subscribers. Neither warning aborts the transaction.
 RELAY_WARNING_CODES = ("01R00", "01R01")
-# Writes to a standby or a read-only server. A standby rejects BEGIN READ WRITE with FeatureNotSupported.
+# The errors from writing to a standby or read-only server. A standby rejects BEGIN READ WRITE with FeatureNotSupported.
 STANDBY_ERRORS = (errors.ReadOnlySqlTransaction, errors.FeatureNotSupported)
 # The server rejected the user's password or token.
 LOGIN_ERRORS = (errors.InvalidPassword, errors.InvalidAuthorizationSpecification)
@@ -61,7 +61,7 @@ UNKNOWN_VARIABLE_ERROR = errors.UndefinedObject
 # Every error that a statement can raise.
 DATABASE_ERRORS = (psycopg.Error, *UNAVAILABLE_ERRORS)
 # Matches libpq's client-side out-of-memory errors, which have no SQLSTATE. A server-side out-of-memory error during
-# login has no SQLSTATE either, but libpq adds a prefix to it, so "^" does not match.
+# login has no SQLSTATE either, but it does not match "^out of memory", because libpq adds a prefix to its message.
 _NO_MEMORY = re.compile("^out of memory|cannot allocate memory for")
 # libpq reports no SQLSTATE for a rejected login, so match the messages of PostgreSQL, libpq, poolers and cloud
 # services.
@@ -69,7 +69,8 @@ _LOGIN_REJECTED = re.compile(
     r"authentication failed|no password supplied|access token|not permitted to log in", re.IGNORECASE
 )
 TOO_MANY_CONNECTIONS = re.compile("too many (clients|connections)|remaining connection slots")
-# Matches an error context line that names a function outside the relay's schemas. The parentheses exclude DO blocks.
+# Matches an error context line that names a function outside the relay's schemas. Requiring an argument list in
+# parentheses excludes DO blocks.
 _USER_FUNCTION = re.compile(r"^PL/pgSQL function (?!outbox(?:_capture)?\.)[^(\n]+\(.*?\)", re.MULTILINE)
 _AUDIT_ID_USED = (
     "the change was not made because it cannot be recorded in the audit log: the sequence of outbox.operation "
@@ -101,9 +102,10 @@ def is_out_of_memory(error: BaseException) -> bool:
 def raise_if_cancelled() -> None:
     """Raises CancelledError if the current task was canceled but the driver swallowed the cancellation.
 
-    This happens in two ways. psycopg raises the server's error for the interrupted statement instead. And in Python
-    3.11, `asyncio.wait_for`, which psycopg_pool uses, returns a result that arrives together with the cancellation. A
-    task is canceled only once, so a loop that missed the cancellation would run forever.
+    This happens in two ways. First, psycopg can raise the server's error for the interrupted statement instead of
+    CancelledError. Second, in Python 3.11, `asyncio.wait_for`, which psycopg_pool uses, returns a result that arrives
+    together with the cancellation. A task is canceled only once, so a loop that missed the cancellation would run
+    forever.
     """
     task = asyncio.current_task()
     if task is not None and task.cancelling():

@@ -164,7 +164,7 @@ async def connect_with_token(dsn: IdentityDsn, connect: Callable[[str], Awaitabl
     result = await race_connections([functools.partial(log_in, server) for server in token_servers(dsn)], timeout_s)
     if not isinstance(result, list):
         return result
-    # A host without a token does not prevent attempts on the other hosts, which may be in a working AWS region.
+    # If no token was available for one host, the other hosts were still tried: their AWS region may be working.
     token_errors = [str(failure) for failure in result if isinstance(failure, NoTokenError)]
     failures = [str(failure) for failure in result if not isinstance(failure, NoTokenError)]
     is_timeout = all(isinstance(failure, NoTokenError | errors.ConnectionTimeout) for failure in result)

@@ -24,15 +24,16 @@ from relay.tasks import cancel
 # The pool checks a connection's age only when the connection is returned. The cache therefore passes all idle
 # connections through the pool this many times per `max_age_s`.
 _AGE_CHECKS_PER_LIFETIME = 20
-# The cache counts as busy if this many callers within `idle_s` found a connection already in use.
+# The cache counts as busy if, within `idle_s`, this many callers arrived while a connection was already in use.
 _BUSY_OVERLAPS = 100
-# How long a caller queues for a shared connection before it requests another one from the pool: the base timeout, the
-# extra wait if multiple connections are already in use, and the maximum during warm-up or under load.
+# How long a caller waits for a connection to be released before it requests another one from the pool. The extra
+# timeout is added if multiple connections are already in use. During warm-up or under load, the base timeout grows up
+# to the maximum.
 _QUEUE_TIMEOUT_S = 0.1
 _EXTRA_QUEUE_TIMEOUT_S = 0.4
 _MAX_QUEUE_TIMEOUT_S = 2.0
-# If `warm_up_s` is set, the queue timeout is at least this multiple of the median time for which recent callers held a
-# connection. The slowest routine task, sampling the gauges, takes about 15 times the median.
+# If `warm_up_s` is set, the queue timeout grows to this multiple of the median time that recent callers held a
+# connection. The slowest routine task, sampling the metrics gauges, takes about 15 times the median.
 _HOLD_TIME_MULTIPLE = 20
 _HOLD_TIME_SAMPLES = 9
 # How long callers may keep using their connections after the pool is closed.
@@ -48,7 +49,7 @@ class LifoCache:
     from the pool only after a timeout. The timeout is longer during the first `warm_up_s`, because each statement is
     slow on first use and a second connection would have to plan it again. If `warm_up_s` is set, the timeout also grows
     while most callers hold their connection for long. That indicates that the replica or the server is short of CPU,
-    and a second connection to each of many databases would make it worse.
+    and opening a second connection to every database would add to the load.
     """
 
     def __init__(
@@ -180,7 +181,8 @@ class LifoCache:
                 await self._return_to_pool(await self._take())
         while True:
             connection = await self._take()
-            # Check all but the most recently used connection, because an idle one may have died in an earlier outage.
+            # An idle connection may have died in an earlier outage, so check that it is still open. The most recently
+            # used connection needs no check.
             is_open = connection is self._last_released or connection.is_direct is None or _is_open(connection)
             if is_open and connection.opened_s >= self._recycled_s:
                 return connection

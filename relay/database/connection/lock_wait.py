@@ -24,7 +24,7 @@ _MIN_BACKOFF_S, _MAX_BACKOFF_S = 0.01, 0.25
 
 
 class _LockRetryTransaction(Transaction):
-    """A transaction that starts lazily with its first statement, and restarts while that statement hits a row lock."""
+    """A transaction that begins at its first statement, and restarts whenever that statement times out on a lock."""
 
     def __init__(self, database: Database, stack: contextlib.AsyncExitStack) -> None:
         self._database = database

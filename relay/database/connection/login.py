@@ -120,7 +120,7 @@ class Connection(AsyncConnection[Any]):
     ) -> Self:
         """Opens a connection. If the server rejects the credentials and they have since changed, retries with new ones.
 
-        Multiple hosts are tried with overlapping attempts: all start within `timeout_s`, and each may take `timeout_s`.
+        With multiple hosts, the attempts overlap. They all start within `timeout_s`, and each may take `timeout_s`.
         `on_warning` is called with the text of each warning from the relay's SQL functions (see RELAY_WARNING_CODES).
 
         Raises errors.InvalidPassword if the credentials are missing or rejected, and another psycopg.OperationalError

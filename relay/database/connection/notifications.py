@@ -20,7 +20,7 @@ from relay.database.statements import SQL
 LISTEN_ERRORS = (psycopg.Error, OSError)
 _PROBE_TIMEOUT_S = 2.0
 _KEEPALIVE_S = 30.0
-# Behind a pooler, the maximum number of attempts to reach the server session that ran the probe's LISTEN.
+# The maximum number of times to send UNLISTEN. A pooler may route it to sessions other than the one that ran LISTEN.
 _UNLISTEN_TRIES = 100
 
 #: A function that sends the test NOTIFY (notify_probe.sql) in the database that producers write to.
@@ -56,9 +56,9 @@ async def listen(
 
     Raises one of LISTEN_ERRORS if the connection is lost earlier.
 
-    `on_commit` is called once per notifying transaction. `on_ready` is called after setup, with whether a producer's
-    NOTIFY reaches this connection. LISTEN is skipped if a pooler may share the session, because other clients would
-    receive the notifications instead of this connection.
+    `on_commit` is called once per notifying transaction. `on_ready` is called after setup, and its argument is true if
+    a producer's NOTIFY reaches this connection. LISTEN is skipped if a pooler may share the session, because other
+    clients would receive the notifications instead of this connection.
 
     `on_read_only` is called if notifications work but the database has become read-only. After a switchover, the
     listener may be the only connection left on the old primary.

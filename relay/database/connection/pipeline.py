@@ -97,7 +97,7 @@ class PipelineExecutor:
         return (yield from self._receive_checked({0: variant}))
 
     def _receive_checked(self, prepared: dict[int, _Variant]) -> PQGen[list[PGresult]]:
-        """Returns the query results, omitting those of the prepare steps in `prepared`. Raises the first error."""
+        """Returns the results, except those of the prepare requests listed in `prepared`. Raises the first error."""
         results = yield from self._receive()
         for position, result in enumerate(results):
             if result.status == _FAILED:
@@ -108,7 +108,10 @@ class PipelineExecutor:
         return [result for position, result in enumerate(results) if position not in prepared]
 
     def _send(self, statements: Sequence[_BoundStatement]) -> dict[int, _Variant]:
-        """Queues the statements. Returns the newly prepared ones, keyed by the index of the prepare step's result."""
+        """Queues the statements, preparing new ones first.
+
+        Returns the newly prepared statements, each keyed by the position of its prepare request in the pipeline.
+        """
         pgconn, prepared = self._pgconn, dict[int, _Variant]()
         for position, (variant, values, formats) in enumerate(statements):
             (text, types), name = variant, self._names.get(variant)
@@ -171,7 +174,7 @@ class PipelineExecutor:
         try:
             return self._transformer.load_rows(0, result.ntuples, self._row_makers[text])
         finally:
-            # The transformer would keep the payloads in memory until the next statement.
+            # psycopg's Transformer would otherwise keep the rows in memory until the next statement.
             result.clear()
 
 

@@ -28,14 +28,14 @@ from relay.database.row import Row
 from relay.database.statements import SQL, Parameters
 from relay.errors import DatabaseUnavailableError
 
-# Per-entity ordering requires READ COMMITTED: when outcomes are recorded, the second statement needs a new snapshot to
-# see the jobs that a concurrent claim has just blocked. Every BEGIN sets the level, so the role's default is
-# irrelevant.
+# Per-entity ordering requires READ COMMITTED: delivery outcomes are recorded with two statements, and the second needs
+# a new snapshot to see the jobs that a concurrent claim has just blocked. Every BEGIN sets the level, so the role's
+# default is irrelevant.
 BEGIN = b"BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE"
 
 _LOCK_TIMEOUT_MS = 2_000
-# The lock timeout for callers that can skip a locked row. It still outlasts the row locks that replicas take to claim
-# jobs and record outcomes.
+# The lock timeout for callers that can skip a locked row. It is still long enough to wait for a replica that is
+# claiming jobs or recording their outcomes.
 _SHORT_LOCK_TIMEOUT_MS = 250
 # The client-side timeout of a transaction is the server's statement_timeout plus this margin.
 _CLIENT_TIMEOUT_MARGIN_S = 2.0
@@ -204,12 +204,13 @@ class Database:
                 results = await connection.executor.run([*sent, (b"COMMIT", {})])
             except psycopg.Error:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
-                    # The server skipped the COMMIT as well.
+                    # After the error, the server skipped the rest of the pipeline, including the COMMIT.
                     await connection.rollback()
                 raise
             except asyncio.CancelledError:
                 if connection.pgconn.transaction_status == TransactionStatus.INERROR:
-                    # Close it, or the pool would log a warning and make the canceled caller wait for a ROLLBACK.
+                    # Close the connection, or the pool would log a warning and make the canceled caller wait for a
+                    # ROLLBACK.
                     await connection.close()
                 raise
             return [results[position] for position in positions]
@@ -237,7 +238,8 @@ class Database:
                     await self._begin_session(connection)
                 yield connection
                 if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
-                    # pgpool-II is detected as a direct connection, but opens a transaction before some statements.
+                    # pgpool-II looks like a direct connection, but starts a transaction of its own before some
+                    # statements. Commit that transaction.
                     await connection.commit()
         except DATABASE_ERRORS as error:
             if isinstance(error, PRIVILEGE_ERRORS) and not connection.closed:
@@ -269,13 +271,13 @@ class Database:
         return f": {self._login.connect_error}" if self._login.connect_error else ""
 
     def _as_outage(self, error: Exception) -> Exception | None:
-        """If `error` leaves the connection open but unusable, converts it to one of UNAVAILABLE_ERRORS. Else None."""
+        """Returns one of UNAVAILABLE_ERRORS if `error` leaves the connection open but unusable, and otherwise None."""
         if isinstance(error, TimeoutError):
             return TimeoutError(f"the database did not respond within {self._transaction_timeout_s:.15g} s")
         if isinstance(error, (errors.DuplicatePreparedStatement, errors.InvalidSqlStatementName)):
             return psycopg.OperationalError(f"{error}; {DISABLE_PREPARED_ADVICE}")
-        # If the server dies during a COMMIT, PgBouncer forwards its response and then adds an error of its own, which
-        # psycopg raises as a plain InternalError.
+        # If the server dies during a COMMIT, PgBouncer forwards the server's response and then adds its own error,
+        # which psycopg raises as a plain InternalError.
         return psycopg.OperationalError(str(error)) if type(error) is psycopg.InternalError else None
 
     async def _begin_session(self, connection: Connection) -> None:
@@ -287,8 +289,8 @@ class Database:
             self._use_prepared = await supports_prepared(connection, self._dsn, self._connect_timeout_s)
             self._pooler_tested = True
         connection.executor = PipelineExecutor(connection, prepare=self._use_prepared)
-        # Treat a standby as not direct, so that every statement gets a BEGIN READ WRITE. A standby always rejects that,
-        # whereas it would accept some statements on their own.
+        # Treat a standby like a pooler, so that every statement is preceded by BEGIN READ WRITE. A standby always
+        # rejects that BEGIN, whereas it would accept some statements in autocommit mode.
         direct = not (is_proxied or is_standby)
         if direct:
             await connection.executor.run([self._settings(local=False)])

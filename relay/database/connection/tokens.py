@@ -30,12 +30,12 @@ class _Entry:
 
 
 class TokenCache(Generic[K]):
-    """Caches one token per key, and renews it on the `token_renewal` schedule until it is unused for `unused_s`.
+    """Caches one token per key, and renews it before it expires. A token that is unused for `unused_s` is dropped.
 
     `fetcher` creates the function that requests a token from the provider. That function is called on daemon threads,
     one call at a time, so a hanging provider blocks nothing else, not even process exit. After a failure, requests for
-    all keys back off for a few seconds. `on_error` is called from a background thread for the first of consecutive
-    failures.
+    all keys back off for a few seconds. `on_error` is called from a background thread, only for the first failure in a
+    series. `token_renewal` defines the schedule.
     """
 
     def __init__(
@@ -99,7 +99,7 @@ class TokenCache(Generic[K]):
                 return False
 
     def renew_rejected(self, key: K) -> None:
-        """Schedules early renewal of a token that a server rejected, but not within `recheck_after_s` of its fetch.
+        """Schedules early renewal of a token that a server rejected, once the token is `recheck_after_s` old.
 
         The token stays in use until then, because other servers may accept it.
         """

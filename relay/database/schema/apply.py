@@ -64,7 +64,9 @@ async def _report_held_captures(worker: MigrationConnection, owner: str, report:
 async def _apply(
     worker: MigrationConnection, owner: str, files: list[Migration], report: Callable[[str], None], *, one_login: bool
 ) -> None:
-    """Applies and records `files[0]`. Any other files are corrections: they share its transaction but are not recorded.
+    """Applies the migration `files[0]`, and records it in outbox.migration.
+
+    Any other files are later migrations that correct it. They run in the same transaction, but are not recorded.
 
     If `one_login` is true, statements that refer to the relay's roles are omitted.
     """

@@ -26,7 +26,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class JobWriter:
-    """A source of jobs: a distributed table with a trigger that inserts jobs, or a function that Citus delegates.
+    """A source of jobs: a distributed table whose trigger inserts jobs, or a function that Citus runs on workers.
 
     `groups` lists the Citus node groups that hold the table's shards.
     """
@@ -106,7 +106,7 @@ def _check_node(node: Node, served: ServedNodes, *, has_shards: bool) -> CheckRe
         if node.group != COORDINATOR:
             return "warning", f"{node} has no outbox: before it gets a shard, {advice}"
     elif is_unserved and (node.has_outbox or has_shards):
-        # Only a warning in single-database mode, because each node may have a relay of its own.
+        # In single-database mode, this is only a warning, because each node may have a relay of its own.
         message = f"{node} has an outbox that this relay does not serve: list every node in databases.listed"
         return "warning" if served.is_single else "fault", f"{message}, as described in {_DOCS}"
     elif node.has_outbox is None:

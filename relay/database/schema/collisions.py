@@ -19,11 +19,15 @@ _COMMENT = re.compile(r"--.*")
 
 
 async def check_name_collisions(connection: AsyncConnection, missing: Sequence[Migration]) -> None:
-    """Raises SchemaError if a user's object has a name that `missing` needs. The message includes SQL to rename it."""
+    """Raises SchemaError if a user's object has a name that one of the `missing` migrations needs.
+
+    The message includes SQL to rename the object.
+    """
     rows = await (await connection.execute(SQL["objects"])).fetchall()
     ours = objects_at(missing[0].version - 1)
     if not missing[0].transactional:
-        # An interrupted non-transactional migration may have left its own objects behind. It is safe to rerun.
+        # An interrupted non-transactional migration may have left its own objects behind. They are not collisions,
+        # because the migration is safe to rerun.
         ours |= created_by(missing[0].version)
     needed = {obj for migration in missing for obj in created_by(migration.version)}
     functions = {_without_parameters(obj.name) for obj in needed if obj.kind == "function"}

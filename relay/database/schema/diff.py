@@ -38,7 +38,10 @@ class Difference:
 
     @property
     def is_lost_grant(self) -> bool:
-        """Whether a restore without privileges explains this: a grant is incomplete, or PUBLIC can call a function."""
+        """Whether a dump restored with --no-privileges would cause this difference.
+
+        That is the case if a grant is missing or incomplete, or if PUBLIC can call one of the relay's functions.
+        """
         if self.kind != "grant":
             return False
         if self.expected is None:

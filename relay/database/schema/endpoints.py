@@ -27,7 +27,7 @@ async def missing_indexes(connection: AsyncConnection) -> list[str]:
 async def index_build_limits(worker: MigrationConnection) -> list[str]:
     """Returns the settings that could abort the build of a missing index, and that cannot be overridden.
 
-    They cannot be overridden if a pooler may share the session with other clients.
+    Overriding needs a session-level change, which is unsafe if a pooler may share the session with other clients.
     """
     async with worker.transaction() as connection:
         if not await missing_indexes(connection):

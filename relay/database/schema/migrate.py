@@ -96,8 +96,8 @@ async def migrate(
     ):
         upgrade = functools.partial(_upgrade, worker, migrations, report, warn=warn, endpoints=endpoints, roles=roles)
         if not worker.owns_session and await _is_current(worker, migrations, endpoints=endpoints):
-            # Only repairs can remain, and each is a single transaction that can take the advisory lock itself. This
-            # way, one pooler session is enough.
+            # The schema is current, so at most repairs (such as restoring grants) are left. Each repair is a single
+            # transaction that can take the advisory lock itself, so a pooler needs to provide only one session.
             worker.locks_each_transaction = True
             return await upgrade()
         async with _migration_lock(lock_holder, worker, connect_timeout_s):
@@ -108,10 +108,10 @@ async def migrate(
 async def _migration_lock(
     lock_holder: MigrationConnection, worker: MigrationConnection, timeout_s: float
 ) -> AsyncIterator[None]:
-    """Holds the migration lock on `lock_holder`. Raises DatabaseUnavailableError if `worker` then gets no session.
+    """Holds the advisory lock for migrations on the connection `lock_holder`.
 
-    Behind a pooler with a single server session, the migration would otherwise deadlock with itself and block the
-    application.
+    Raises DatabaseUnavailableError if a pooler then has no second server session for `worker`. Without this check, the
+    migration would deadlock with itself and block the application.
     """
     lock_holder.locks_each_transaction = True
     async with lock_holder.transaction():
@@ -245,7 +245,7 @@ async def _repair(worker: MigrationConnection, report: Callable[[str], None], *,
 async def _prepare_roles(
     worker: MigrationConnection, state: Preflight, report: Callable[[str], None], *, use_roles: bool, endpoints: bool
 ) -> None:
-    """Creates the missing roles, which a database that was restored to another server may lack too.
+    """Creates the relay's roles if they are missing, as in a new installation or after a restore to another server.
 
     On Citus, it also confines the migration to this node.
     """
@@ -393,8 +393,8 @@ async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[Migratio
         )
         try:
             # Apply session-level settings, or the role's idle timeouts could end the session between transactions.
-            # Behind a proxy, do so only when a step requires it, because session sharing can be detected but never
-            # ruled out.
+            # Behind a proxy, wait until a step requires them, because no test can prove that other clients do not share
+            # the session.
             if await is_direct(connection):
                 await migrator.apply_session_settings()
         except (psycopg.OperationalError, psycopg.ProgrammingError) as error:

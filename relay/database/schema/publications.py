@@ -34,7 +34,7 @@ def changed_tables(pending: Sequence[Migration]) -> tuple[set[str], set[str]]:
 async def warn_about_publications(
     connection: AsyncConnection, pending: Sequence[Migration], warn: Callable[[str], None]
 ) -> None:
-    """Warns about FOR ALL TABLES publications, and about publications that `pending` adds tables or columns to."""
+    """Warns about FOR ALL TABLES publications, and about those to which pending migrations add tables or columns."""
     created, extended = changed_tables(pending)
     async for name, all_tables, whole_schema, tables in await connection.execute(SQL["publications"]):
         changed = extended.intersection(tables) | (created if all_tables or whole_schema else set())

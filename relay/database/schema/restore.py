@@ -23,8 +23,9 @@ async def find_unrecorded_migrations(
 ) -> Sequence[Migration]:
     """Returns the migrations that built schema outbox but have no row in outbox.migration.
 
-    A schema-only dump loses all rows, and a later `--after` script records only its own migrations. Raises SchemaError
-    if rows are missing and the schema, ignoring grants, matches neither this version nor an earlier one.
+    A schema-only dump omits all of these rows. A script from `relay migrate --sql --after` that runs afterwards records
+    only its own migrations. Raises SchemaError if rows are missing and the schema, ignoring grants, matches neither
+    this version nor an earlier one.
     """
     latest = max(recorded, default=0)
     if recorded and len(recorded) == latest:

@@ -29,16 +29,17 @@ CREATE TABLE IF NOT EXISTS outbox.migration (
 """
 #: This migration rejects infinite timestamps, so finite_times.sql replaces them first.
 FINITE_TIMES_MIGRATION = "0011_times"
-#: This migration needs two extra steps. It diverts the changes of a captured table whose name another table has taken
-#: (held_captures.sql), and validates an endpoint's filter only when the filter changes (unsealed_filters.sql).
+#: This migration needs two extra steps. held_captures.sql lists the captured tables that another table has replaced,
+#: because their row changes are diverted from now on. unsealed_filters.sql marks pending endpoint changes, so that
+#: their filters are still validated.
 CORRECTIONS_MIGRATION = "0052_corrections"
 _TIMERS_MIGRATION = "0058_timers"
 # Maps a migration to a later one that corrects it. 0021 rejects topics that producers on schema version 9 may use, and
 # 0033 allows them again. The correction also runs in the transaction of the original, so that no producer is rejected
 # in between. It is idempotent, and runs again at its normal position.
 _CORRECTED_BY = {"0021_events": "0033_event_topics"}
-#: The migrations that drop a public function and recreate it with more parameters, with the function's name.
-#: create_forwarder.sql runs before each of them.
+#: Maps a migration to the name of the public function that it drops and recreates with more parameters.
+#: create_forwarder.sql runs before each of these migrations.
 REPLACED_FUNCTIONS = {"0042_discard_rules": "enqueue_ordered", "0043_endpoints": "enqueue_ordered"}
 
 _SCRIPT_HEADER = b"""\
@@ -60,8 +61,8 @@ _SET_OBJECTS = "SET LOCAL outbox.objects = {}"
 _SET_ONE_LOGIN = "SET LOCAL outbox.one_login = {}"
 _SET_RANGE = "SET LOCAL outbox.after = {}; SET LOCAL outbox.last = {}"
 # The script repairs object ownership as far as its user is permitted, and then switches to the owner's role.
-# _BECOME_LOGIN restores the original role for the tool that runs the script. Outside of a transaction, the
-# transaction-local settings are empty, so the script continues as the login user.
+# _BECOME_LOGIN restores the original role for the tool that runs the script. If the tool does not use a transaction,
+# the transaction-local settings are empty, so the script keeps running as the login user.
 _BECOME_OWNER = b"""\
 DO $$
 DECLARE
@@ -173,7 +174,10 @@ def build_script(after: int = 0, *, one_login: bool = False) -> str:
 
 
 def script_parts(after: int, *, one_login: bool) -> list[bytes]:
-    """Returns the parts of the script. Most do not depend on `after`, so the Django app stores them only once."""
+    """Returns the migration script in parts, for the Django app, which stores a script for each starting version.
+
+    Most parts do not depend on `after`, so the app stores them only once.
+    """
     after = max(after, 0)
     pending = [m for m in load_migrations() if m.version > after]
     if not pending:

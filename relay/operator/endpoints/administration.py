@@ -21,7 +21,8 @@ CONDITIONS = ("active", "paused", "disabled", "failing")
 SCAN_SIZE = 20_000
 # The upper bound of `endpoints.max_per_tenant`.
 _MAX_ENDPOINTS_PER_TENANT = 100
-# Job counts are capped to keep a search cheap. A page's endpoints share the total cap, but each gets the minimum.
+# Job counts are capped to keep a search cheap. The total cap is divided among the endpoints on a page, but each
+# endpoint's cap is at least _MIN_COUNT_CAP.
 _TOTAL_COUNT_CAP = 4_000
 _MIN_COUNT_CAP = 20
 

@@ -123,7 +123,7 @@ async def write_change(
             before = scope.credentials(row)
             credentials = _updated_credentials(before, fields, row.origin)
             filter_text = {None: row.filter, NO_FILTER: None}.get(fields.filter, fields.filter)
-            # The new values were validated above, so no fields are passed as changed.
+            # The new values were validated above, so pass an empty tuple as the changed fields to validate.
             update = sealing.validate_update(
                 sealing.CredentialsUpdate(name, scope.tenant, credentials, row.fault), filter_text, scope.policy, ()
             )

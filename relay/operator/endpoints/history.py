@@ -144,8 +144,8 @@ async def list_jobs(
         return EndpointJobPage(jobs, None)
     last = search.cursor.position
     if search.cursor.scan != scans[0].name:
-        # The main scan is finished, and only the scan for jobs from long transactions (stragglers) remains. A tenant
-        # cursor cannot name a scan, so encode this state as the main scan's end position, id 0.
+        # The main scan is finished. Only the second scan remains, which finds jobs from long transactions. The tenant
+        # API's cursor has no field for the scan, so encode this state as job id 0, where the main scan ends.
         return EndpointJobPage(jobs, _format_cursor(0, last.id))
     is_entity_history = cursor is None and job_filter.entity_key is not None and job_filter.status is None
     open_jobs = await _open_jobs(scope, query, facts, last, limit) if is_entity_history else []

@@ -5,7 +5,7 @@ from datetime import datetime
 
 from relay.endpoints.scope import TenantScope
 
-#: Outcomes cover each endpoint's newest JOBS_PER_ENDPOINT jobs among the tenant's newest SCAN_SIZE jobs.
+#: The tenant's newest SCAN_SIZE jobs are scanned. Of those, the newest JOBS_PER_ENDPOINT are counted per endpoint.
 JOBS_PER_ENDPOINT = 100
 SCAN_SIZE = 2_000
 

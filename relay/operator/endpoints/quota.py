@@ -32,15 +32,16 @@ async def consume(
 
 
 async def charge_probe(scope: TenantScope, transaction: Transaction, before: Row, *, active: bool) -> bool:
-    """Charges the test quota for the probe request that an update of a failing endpoint triggers.
+    """Counts one use of the test quota for the probe (test request) that updating a failing endpoint triggers.
 
-    Returns whether a probe was granted and charged. If the quota is used up, the probe is postponed.
+    Returns whether a probe was allowed and counted. If the quota is used up, the probe is postponed.
 
     `before` is the endpoint's row before the update, from `TenantScope.lock_endpoint`. `active` is whether the endpoint
-    is active after the update. An inactive endpoint keeps its scheduled probe time, and is charged when it is resumed.
+    is active after the update. An inactive endpoint keeps its scheduled probe time, and its probe is counted when it is
+    resumed.
     """
     # A 410 response disables an endpoint without setting `probing`, and leaves the job due. Enabling the endpoint
-    # sends that job immediately, so this case is charged like a probe.
+    # sends that job immediately, so that request counts against the quota like a probe.
     disabled_by_relay = before.state == "disabled" and before.state_by == "relay" and before.failing_since is not None
     if not (before.probing or disabled_by_relay):
         return False

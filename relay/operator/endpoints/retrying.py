@@ -107,8 +107,8 @@ async def retry_job(scope: TenantScope, job_id: int) -> EndpointJob:
 async def retry_after_change(scope: TenantScope, transaction: Transaction, name: str, *, charged: bool) -> bool:
     """Retries the jobs in backoff after an endpoint's URL or headers changed, if the tenant's quota allows.
 
-    `charged` is true if the change has already been charged to the quota, for its probe. Returns False if jobs still
-    have to wait for their backoff or for a scheduled probe.
+    `charged` is true if the change has already used a unit of the quota, for the test request (probe) that it
+    triggered. Returns False if jobs still have to wait for their backoff or for a scheduled probe.
     """
     waits = await _fetch_waits(scope, transaction, name)
     if not waits.backoff:
@@ -139,7 +139,10 @@ async def _fetch_waits(scope: TenantScope, transaction: Transaction, name: str) 
 async def _start_retry(
     scope: TenantScope, transaction: Transaction, name: str, *, probe: bool, **detail: object
 ) -> None:
-    """Charges a retry to the tenant's test quota and audits it. If `probe` is true, also makes the next probe due."""
+    """Counts a retry against the tenant's test quota, and writes an audit log entry.
+
+    If `probe` is true, the failing endpoint's next test request also becomes due immediately.
+    """
     try:
         await quota.consume(scope, transaction, "test")
     except QuotaExceededError as error:

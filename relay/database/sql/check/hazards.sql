@@ -1,9 +1,9 @@
 -- Finds non-fatal problems: anything that can reject, drop, misroute or slow down a producer's job, or let the job
 -- bypass a row-level security policy. Returns the same columns as problems.sql.
 --
--- A read-only default is such a problem, because it blocks producers even though the relay overrides it for its own
--- sessions (settings.sql). pg_settings shows the current user's default, which equals the server's default unless a
--- database or role setting overrides it.
+-- One such problem is default_transaction_read_only = on, because it blocks producers even though the relay overrides
+-- it for its own sessions (settings.sql). pg_settings shows the current user's default, which equals the server's
+-- default unless a database or role setting overrides it.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.

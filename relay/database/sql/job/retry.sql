@@ -1,10 +1,10 @@
--- Makes jobs that are waiting for a retry due immediately, and writes audit log entries. If `reset_attempts` is true,
--- also resets their attempt count. A job counts as waiting until its planned attempt, even if an early try (an extra
--- retry that does not count as an attempt) is already due.
+-- Ends the backoff of jobs that are waiting for a retry, so that they are due now, and writes audit log entries. If
+-- `reset_attempts` is true, also resets their attempt count. A job counts as waiting until its planned attempt, even if
+-- an early try (an extra retry that does not count as an attempt) is already due.
 --
 -- The next request counts as the planned attempt, not as an early try. Only timestamps and `attempts` change, so a job
--- keeps its position in its entity's order. The new values are also valid if the row version in the snapshot is still
--- running (see claim.sql).
+-- keeps its position in its entity's order. PostgreSQL may first apply the update to an older row version in which the
+-- job was running, and the new values are valid for that row too (see claim.sql).
 --
 -- locks   the jobs. Waits for each lock, and then rechecks the job's state.
 -- index   job_pkey.

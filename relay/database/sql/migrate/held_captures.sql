@@ -1,5 +1,6 @@
--- Lists the captured tables whose name another table has taken, each with that other table. Their row changes are
--- diverted to the destination capture-fault; see outbox_capture.judge.
+-- Lists the tables with change capture that another table has replaced, for example by taking their name. Returns each
+-- table and its replacement. The row changes of a replaced table are diverted to the destination capture-fault; see
+-- outbox_capture.judge.
 --
 -- locks   none: reads the catalog only.
 -- order   topic.

@@ -1,4 +1,5 @@
--- Returns the next `limit` queued jobs after the id `after`, and whether this role may remove them from the queue.
+-- Reads the queue of deleted jobs whose stored responses still have to be cleared. Returns the next `limit` jobs after
+-- the id `after`, and whether this role may remove them from the queue.
 --
 -- locks   none.
 -- index   orphan_queue_pkey.

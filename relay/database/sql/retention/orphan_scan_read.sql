@@ -1,8 +1,9 @@
--- Returns the saved progress of the one-time scan for orphaned responses, or the start if there is none.
+-- Returns the saved progress of the one-time scan for orphaned responses (stored responses of deleted jobs). If no
+-- progress is saved, returns the position before the first attempt.
 --
 -- The progress is only valid while every deleted job has fired the trigger job_clear_error_responses. `fingerprint`
 -- detects the exceptions: TRUNCATE gives a table a new file, and disabling the trigger or restoring a dump writes a new
--- version of the trigger's catalog row. It is NULL while the trigger does not fire in every session.
+-- version of the trigger's catalog row. `fingerprint` is NULL unless the trigger is set to ENABLE ALWAYS.
 --
 -- locks   none.
 -- index   none: the table has at most one row.

@@ -1,5 +1,6 @@
--- Saves the progress of the one-time scan, under the `fingerprint` that was read before the scan. A slower concurrent
--- scan does not move the progress back.
+-- Saves the progress of the one-time scan for stored responses of deleted jobs. `fingerprint` is the value that
+-- orphan_scan_read.sql returned before the scan, and shows later whether the progress is still valid. A slower
+-- concurrent scan does not move the progress back.
 --
 -- locks   the table's only row.
 -- index   orphan_scan_pkey.

@@ -1,15 +1,15 @@
 -- Returns one row with the number of endpoints in each state, and the numbers of their waiting and dead jobs.
 --
 -- Reads at most `limit` endpoints, and at most `cap` entries of each job index. Blocked jobs have no index of their
--- own, so they are counted among the first `cap` jobs with `holds_lane`. The `*more` columns mean that a count was
--- capped.
+-- own, so they are counted among the first `cap` entries of job_lane, the index of the per-entity queues. The `*more`
+-- columns mean that a count was capped.
 --
 -- Endpoint names sort between 'ep.' and the bound in endpoints_end.sql, but so can a configured destination such as
 -- `epay`. The jobs are therefore read from the index ranges between the registered destinations.
 --
 -- locks   none.
 -- index   job_due, job_lane, job_dead. outbox.endpoint is scanned sequentially: an index on its health columns would
---         slow down every settle that updates them, and the total needs every row anyway.
+--         slow down every update of those columns, and the total needs every row anyway.
 WITH gap AS MATERIALIZED (
     SELECT b.name AS after, lead(b.name, 1, \ir endpoints_end.sql) OVER (ORDER BY b.name) AS before
       FROM (SELECT 'ep.' AS name

@@ -1,7 +1,7 @@
--- Scans `batch_size` retries of one destination and priority after the cursor (`after_run_at`, `after_id`), and returns
--- those still in backoff. If the batch is full, also returns the last job scanned, with `more` set, as the next cursor.
--- Due jobs are scanned too, because a job can be due for an early try (an uncounted retry) while its planned attempt is
--- still in the future.
+-- Finds the failed jobs of one destination and priority that are still in backoff. Scans `batch_size` jobs after the
+-- cursor (`after_run_at`, `after_id`). If the batch is full, also returns the last job scanned, with `more` set, as the
+-- next cursor. Due jobs are scanned too, because a job can be due for an early try (an uncounted retry) while its
+-- planned attempt is still in the future.
 --
 -- Jobs that failed after `started_at` are excluded, because the caller has already retried them.
 --

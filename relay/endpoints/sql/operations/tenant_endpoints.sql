@@ -4,9 +4,9 @@
 -- Blocked jobs are indexed only in job_lane, and unordered jobs only in job_due, so `waiting` reads both. Each subquery
 -- orders by its index, and BETWEEN keeps job_pkey out of the plan; see claim.sql.
 --
--- The role outbox_reader also runs this statement, so it cannot read credentials or call outbox.first_run_at. As a
--- result, `sealed` stays true for an endpoint with a change that is not encrypted yet. tenant_credentials.sql returns
--- the accurate value.
+-- This statement must also work for the role outbox_reader, so it neither reads credentials nor calls
+-- outbox.first_run_at. As a result, `sealed` (the credentials are encrypted) stays true even while a later change is
+-- still in plaintext. tenant_credentials.sql returns the accurate value.
 --
 -- locks   none.
 -- index   endpoint_slot; job_due, job_lane, job_dead, job_standing.

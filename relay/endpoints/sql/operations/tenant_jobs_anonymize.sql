@@ -1,4 +1,4 @@
--- Removes the tenant from jobs that erase.sql has erased in this transaction.
+-- Clears the `tenant` column of the jobs that erase.sql has erased in this transaction.
 --
 -- locks   the rows, which the transaction has locked.
 -- index   job_pkey.

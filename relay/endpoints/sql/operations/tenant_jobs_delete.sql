@@ -1,7 +1,8 @@
 -- Deletes jobs of a tenant's deleted endpoints, and its discarded jobs without a destination. erase_attempts.sql
 -- follows in the same transaction.
 --
--- Runs between lock_lanes.sql and settle_lanes.sql; discard.sql explains why.
+-- Must run between lock_lanes.sql and settle_lanes.sql. Otherwise, a race could leave a lane (an entity's job queue)
+-- blocked forever; see discard.sql.
 --
 -- locks   the jobs, after the first job (holder) of each lane. Waits for locked jobs, and then rechecks their status.
 --         Running jobs are skipped.

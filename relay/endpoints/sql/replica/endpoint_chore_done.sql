@@ -1,5 +1,5 @@
 -- Deletes the maintenance tasks of an endpoint, unless work is left: an unfinished or dead job of a deleted endpoint,
--- or a dead job that blocks its lane although `on_dead` is `skip`.
+-- or a dead job that blocks its entity's later jobs although `on_dead` is `skip`.
 --
 -- locks   the task rows. Only another replica running this statement can contend for them.
 -- index   endpoint_chore_pkey; endpoint_pkey; job_due, job_running, job_dead and job_standing. Blocked jobs need no

@@ -1,16 +1,18 @@
 -- Returns the endpoints in `names` that can receive jobs now, plus up to `probes` other endpoints whose probe is due.
 --
--- Only one replica gets each probe (a test request to a failing endpoint): this statement moves `probe_at` ahead by one
--- lease, and settling the probe sets the next time. If no job is due, `probe_at` becomes null, so that the endpoint
--- costs nothing until a job is due. If `sifts` is true, any replica may also send first attempts between probes.
+-- Only one replica gets each probe (a test request to a failing endpoint): this statement postpones `probe_at` by
+-- `lease_s`, and recording the probe's outcome then sets the time of the next probe. If no job is due, `probe_at`
+-- becomes null, so that the endpoint costs nothing until a job is due. If the result column `sifts` is true, any
+-- replica may also send new jobs between probes.
 --
 -- A name without a row belongs to a deleted endpoint, so a maintenance task is added to discard its remaining jobs.
 --
--- `sifting` lets the caller detect a mass failure, during which endpoints get only probes. It counts the sifting
--- endpoints among the next 2,000 probes. A sifting endpoint's next probe is at most 15 minutes away.
+-- `sifting` counts the endpoints for which `sifts` is true, up to 100. If there are many, the caller assumes a mass
+-- failure and sends only probes. The count examines only the next 2,000 probes within 16 minutes, because such an
+-- endpoint's next probe is at most 15 minutes away.
 --
 -- `default_range_only` means that all pending jobs are first attempts at the default priority. Computing it costs two
--- index lookups, and lets the claim skip seven of its eight index ranges.
+-- lookups, and lets the claim read one index range instead of eight (first attempts and retries of four priorities).
 --
 -- locks   the endpoints that are being probed, SKIP LOCKED.
 -- index   endpoint_pkey; endpoint_probe; endpoint_chore_pkey; job_due.

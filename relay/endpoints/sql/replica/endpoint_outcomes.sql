@@ -1,18 +1,19 @@
--- Updates the health of endpoints from the attempts in a settle batch; see relay/endpoints/outcome.py. A healthy
--- endpoint's row is not written. Triggers emit the events. Returns one row: the seconds until the earliest probe of
--- these endpoints, if any, and how long each recovered endpoint had been failing.
+-- Updates the health of endpoints from a batch of finished attempts; see relay/endpoints/outcome.py. A healthy
+-- endpoint's row is not written. Triggers on outbox.endpoint emit any resulting events. Returns one row: the seconds
+-- until the earliest probe of these endpoints, if any, and how long each recovered endpoint had been failing.
 --
 -- After `failures_to_probe` consecutive failures or a Retry-After, an endpoint is probing (its circuit breaker is open)
--- until it responds. The delay until its next probe is a quarter of the time that it has been failing, clamped between
--- 1 s and `probe_cap_s`. Distant probe times are rounded up to 30 s, so that many endpoints' probes can share
--- statements.
+-- until it responds. The delay until its next probe (a test request) is a quarter of the time that it has been failing,
+-- clamped between 1 s and `probe_cap_s`. A longer Retry-After takes precedence. Probe times at least 5 minutes away are
+-- rounded up to a multiple of 30 s, so that many endpoints' probes can share statements.
 --
 -- If `job_failed` is true, the failure may be specific to the job. The endpoint then still gets first attempts between
--- its probes ("sifting") until it has been failing for an hour; see relay/engine/flow/breaker.py. A change of the
--- adaptive limits alone updates the row at most every 10 s.
+-- its probes ("sifting") until it has been failing for an hour; see relay/engine/flow/breaker.py. If only the adaptive
+-- concurrency and rate limits have changed, the row is updated at most every 10 s.
 --
--- `failed_for_s` grows only until `retry_at`, the planned time of the next attempt. A relay outage or a missing
--- encryption key therefore does not bring an endpoint closer to being disabled.
+-- An endpoint is disabled once `failed_for_s`, the time it has been failing, reaches `disable_after_s`. That time stops
+-- growing at `retry_at`, when the next attempt is due. A relay outage or a missing encryption key therefore does not
+-- bring an endpoint closer to being disabled.
 --
 -- fence   the endpoint version that the replica had cached, so an attempt at an outdated URL is ignored. Each failure
 --         that leaves the endpoint probing increments the version, which stops other replicas from sending. The

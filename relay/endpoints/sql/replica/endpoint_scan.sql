@@ -1,11 +1,12 @@
 -- One batch of the background scan, which finds due jobs that the poll has missed: late commits and old backlogs. A
 -- loose index scan visits up to `limit` endpoints with pending jobs after the name `after`, and stops early once
--- `wanted` of them have a job that can be sent. Returns those endpoints, each with whether a job is overdue. If the
--- scan stopped at either limit, the last row has `more` set.
+-- `wanted` of them have a job that can be sent. Returns those endpoints, and whether each has a job that is more than
+-- 2 s overdue. If the scan stopped at either limit, the last row has `more` set.
 --
 -- An endpoint that is paused, disabled or waiting for a probe costs two index lookups, regardless of its backlog. A
 -- deleted endpoint is returned, so that endpoint_load.sql schedules the discarding of its jobs. If the parameter
--- `sifts` is true, failing endpoints that may get first attempts between their probes are returned too.
+-- `sifts` is true, failing endpoints that may still be sent new jobs between their probes (test requests) are returned
+-- too.
 --
 -- locks   none.
 -- index   job_due, skipping from one destination to the next; endpoint_pkey. endpoints_end.sql explains the bound.

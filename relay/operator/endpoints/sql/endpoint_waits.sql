@@ -1,8 +1,8 @@
--- Returns whether an endpoint has jobs waiting for their retry `backoff`, and whether it has jobs waiting for its next
--- `probe`. A manual retry ends both waits.
+-- Returns two flags for an endpoint. `backoff` means that jobs are waiting for their next retry. `probe` means that
+-- jobs are waiting for the next test request to the failing endpoint. A manual retry ends both waits.
 --
--- A job with a due early try (an uncounted retry) is still in backoff until planned_at. That column is not indexed, so
--- only the `batch_size` retries with the latest run_at are examined for each priority.
+-- A job is in backoff until planned_at, even if an early try (an extra, uncounted retry) is already due. That column is
+-- not indexed, so only the `batch_size` retries with the latest run_at are examined for each priority.
 --
 -- locks   none.
 -- index   endpoint_pkey or endpoint_slot; job_due, scanned backward over each priority's retries.

@@ -1,5 +1,6 @@
--- Returns the jobs in `ids` that belong to the tenant's endpoints, each with its last error. Excludes jobs that were
--- discarded as forbidden, and jobs of an erased tenant with the same name, because the tenant must not see them.
+-- Returns the jobs in `ids` that belong to the tenant's endpoints, each with its last error. Excludes two kinds of jobs
+-- that the tenant must not see: those with the discard reason 'forbidden', and those of an earlier, erased tenant with
+-- the same name.
 --
 -- locks   none.
 -- index   job_pkey; attempt_pkey; erasure_pkey; endpoint_pkey. IS TRUE stops the planner from choosing job_tenant.

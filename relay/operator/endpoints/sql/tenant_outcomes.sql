@@ -1,6 +1,6 @@
--- For each endpoint of a tenant, counts the outcomes of its newest `limit` jobs among the tenant's newest `batch_size`
--- jobs. Discarded jobs are excluded. The counts are computed on demand, because a stored counter would add a write to
--- every delivery.
+-- Counts recent job outcomes for each endpoint of a tenant. Scans the tenant's newest `batch_size` jobs, and counts the
+-- newest `limit` of them per endpoint. Discarded jobs are excluded. The counts are computed on demand, because a stored
+-- counter would add a write to every delivery.
 --
 -- locks   none.
 -- index   job_tenant, as in scan_tenant.sql; endpoint_slot.
