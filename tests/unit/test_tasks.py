@@ -41,7 +41,7 @@ async def test_background_task_is_canceled_repeatedly_until_it_ends() -> None:
     assert work.has_ended
 
 
-async def test_race_ends_its_tasks_even_if_the_caller_is_canceled() -> None:
+async def test_race_helper_ends_its_tasks_even_if_the_caller_is_canceled() -> None:
     work = Stubborn()
     caller = asyncio.create_task(race(work.run(), answer()))
     await work.ignored.wait()
@@ -69,11 +69,11 @@ async def test_exception_raised_by_a_task_during_cancellation_is_not_logged(capl
     assert "ConnectionError" not in caplog.text
 
 
-async def test_race_cancels_the_second_task_if_the_first_finishes() -> None:
+async def test_race_helper_cancels_the_second_task_if_the_first_finishes() -> None:
     work, rival = await race(answer(), for_ever())
     assert (work.result(), rival.cancelled()) == (42, True)
 
 
-async def test_race_cancels_the_first_task_if_the_second_finishes() -> None:
+async def test_race_helper_cancels_the_first_task_if_the_second_finishes() -> None:
     work, rival = await race(for_ever(), answer())
     assert (work.cancelled(), rival.result()) == (True, 42)

@@ -36,7 +36,7 @@ def commands(jobs):
         ("setup by hand", [], []),
     ],
 )
-def test_migrate_sync_and_served_run_as_separate_hook_jobs_in_order(action, row, before, after):
+def test_migrate_sync_and_served_check_run_in_order_as_separate_helm_hook_jobs(action, row, before, after):
     assert commands(hooks(MATRIX[row], f"pre-{action}")) == before
     assert commands(hooks(MATRIX[row], f"post-{action}")) == after
 
@@ -54,7 +54,7 @@ def test_values_can_override_the_hook_delete_policy_but_not_the_hook_events():
     assert [listed(job, POLICY) for job in hooks(values, "pre-upgrade")] == [["hook-succeeded"]] * 2
 
 
-def test_sync_job_deadline_is_shorter_than_helms_default_timeout():
+def test_sync_hook_deadline_is_shorter_than_helms_default_timeout():
     job = get_manifest(Helm4().render(EVERY_HOOK | {"setup": {"activeDeadlineSeconds": 3600}}), "Job", "relay-sync")
     assert job["spec"]["activeDeadlineSeconds"] < HELM_TIMEOUT_S
 

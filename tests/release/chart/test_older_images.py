@@ -28,7 +28,7 @@ def python_of(commit: str, environment: dict[str, str], *arguments: str) -> str:
 @pytest.mark.parametrize(
     ("commit", "values"), [("c051702", DATABASE), ("28c35d39", WITH_PORTAL)], ids=["the first", "1.2 with sleep"]
 )
-def test_earlier_release_accepts_the_variables_settings_and_options_of_every_pod(
+def test_earlier_image_accepts_the_variables_settings_and_options_of_every_pod(
     tmp_path: Path, commit: str, values
 ) -> None:
     rendered = Helm4().render(values | {"image": {"tag": commit}})
@@ -40,7 +40,7 @@ def test_earlier_release_accepts_the_variables_settings_and_options_of_every_pod
             python_of(commit, environment, "-m", "relay", *container["args"], "--help")
 
 
-def test_earlier_release_with_a_version_tag_still_gets_the_wake_url(tmp_path: Path) -> None:
+def test_earlier_image_with_a_version_tag_still_gets_the_wake_url(tmp_path: Path) -> None:
     rendered = Helm4().render(WITH_PORTAL | {"image": {"tag": "1.4"}})
     environment = build_pod_environment(rendered, "Deployment relay", tmp_path, SECRET_VALUES | {"relay-wake": TOKEN})
     address = python_of("a4dd9a32", environment, "-c", "from relay.config import load; print(load().web.wake_url)")

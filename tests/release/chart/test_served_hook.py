@@ -45,7 +45,7 @@ def test_hook_warns_about_a_destination_that_no_replica_serves_yet(hook, databas
     assert line.startswith("WARNING: billing is registered, but no running replica serves it yet")
 
 
-def test_sleeping_database_counts_as_served_only_if_visited_recently(hook, database):
+def test_sleeping_database_counts_as_served_only_if_a_replica_checked_it_recently(hook, database):
     prepare(database, registered=["billing"], served=[])
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("INSERT INTO outbox.visit VALUES (true, now(), 'r2', '0', 300, '{billing}', false)")
@@ -54,7 +54,7 @@ def test_sleeping_database_counts_as_served_only_if_visited_recently(hook, datab
         assert "no running replica serves it yet" in hook(database, {"sleep_after_s": 60})[0]
 
 
-def test_heartbeat_and_visit_with_future_timestamps_are_ignored(hook, database):
+def test_heartbeat_and_sleeping_database_check_with_future_timestamps_are_ignored(hook, database):
     prepare(database, registered=["billing"], served=["billing"])
     with psycopg.connect(database, autocommit=True) as connection:
         connection.execute("INSERT INTO outbox.visit VALUES (true, now(), 'r2', '0', 300, '{billing}', false)")

@@ -51,7 +51,7 @@ def test_default_wake_url_is_not_set_for_hooks_without_a_service_or_if_overridde
     assert load_pod_settings(Helm4().render(WITH_PORTAL | changed), owner, tmp_path, SECRET_VALUES).web.wake_url == url
 
 
-def test_portal_mounts_only_the_database_key_and_wake_token_secrets() -> None:
+def test_portal_mounts_only_the_secrets_for_the_database_the_keys_and_the_wake_token() -> None:
     volumes = pod_specs(Helm4().render(WITH_PORTAL))["Deployment relay-portal"]["volumes"]
     sources = [source for each in volumes for source in each.get("projected", {}).get("sources", [])]
     secrets = {source["secret"]["name"] for source in sources if "secret" in source}

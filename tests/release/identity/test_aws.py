@@ -60,7 +60,7 @@ def test_assume_role_is_signed_for_the_region_of_the_process(aws):
     assert f"/{REGION}/sts/" in aws.calls[-1].headers["Authorization"]
 
 
-async def test_error_suggests_no_proxy_if_http_proxy_intercepts_the_metadata_request(monkeypatch):
+async def test_error_suggests_the_no_proxy_variable_if_a_proxy_intercepts_the_metadata_request(monkeypatch):
     monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
     async with ConnectProxy() as proxy:
         monkeypatch.setenv("HTTP_PROXY", proxy.url)

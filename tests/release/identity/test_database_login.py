@@ -280,7 +280,7 @@ async def test_token_quoted_in_a_server_error_is_redacted(google: FakeGoogle, re
         assert "invalid access token [token];" in await fault(relay("google", google, dsn=dsn))
 
 
-async def test_skip_unreachable_does_not_skip_databases_when_the_token_provider_hangs(
+async def test_sync_with_skip_unreachable_still_fails_when_the_token_provider_hangs(
     google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     groups = {"databases": {"named": {name: {"dsn": server.dsn(dbname=name)} for name in TENANTS}}}
@@ -297,7 +297,7 @@ def listing(server: CloudDatabase, rows: dict[str, str], **keys: object) -> dict
     return {"databases": {"listed": {"dsn": server.dsn(), "query": query, **keys}}}
 
 
-async def test_listing_and_visiting_all_databases_takes_one_token_request(
+async def test_listing_databases_and_checking_each_for_work_needs_only_one_token_request(
     azure: FakeTokenServer, relay: Relay, server: CloudDatabase, receiver: Receiver
 ) -> None:
     groups = listing(server, dict.fromkeys(TENANTS, REMOTE), hosts=[REMOTE])

@@ -312,7 +312,7 @@ async def test_check_ping_and_run_report_a_missing_package_extra(installation, r
 
 
 @pytest.mark.parametrize(("auth", "imported"), [({"bearer": {"env": "SECRET"}}, []), ({"google": {}}, ["google.auth"])])
-async def test_replica_imports_only_the_needed_cloud_sdk_and_off_the_event_loop(
+async def test_replica_imports_only_the_needed_cloud_sdk_and_not_in_the_event_loop_thread(
     installation, receiver, connection, tmp_path, auth, imported
 ):
     notes = tmp_path / "imports"

@@ -174,7 +174,7 @@ def test_image_contains_no_compilers_or_package_installers(store: Store) -> None
     assert Containers(store).run("-c", probe, options=("--entrypoint", "python")) == Done(0, "[] []\n")
 
 
-def test_image_has_the_cloud_sdks_and_only_botocores_credential_services(store: Store) -> None:
+def test_image_has_the_cloud_sdks_with_botocore_data_only_for_credential_services(store: Store) -> None:
     probe = (
         "import importlib.util as u, pathlib; from relay.identity.extras import missing_extra_error; "
         "data = pathlib.Path(u.find_spec('botocore').origin).with_name('data'); "
@@ -250,7 +250,7 @@ async def test_stopping_container_finishes_the_jobs_in_flight(
 
 
 @pytest.mark.parametrize(("init", "code"), [(True, 128 + signal.SIGTERM), (False, 128 + signal.SIGKILL)])
-async def test_documented_compose_service_obeys_sigterm_during_migration_only_with_init(
+async def test_compose_example_stops_on_sigterm_during_migration_only_with_an_init_process(
     store: Store, *, init: bool, code: int
 ) -> None:
     service = yaml.safe_load(snippet("docs/deploy/small.md", "compose"))["services"]["relay"]

@@ -29,7 +29,9 @@ async def test_claim_on_a_large_table_reads_at_most_1_5x_the_pages_of_a_small_ta
     assert {situation: ratio for situation, ratio in ratios.items() if ratio > MAX_RATIO} == {}
 
 
-async def test_delivered_jobs_and_their_deletion_add_few_pages_to_a_claim(length: Length, report: Callable) -> None:
+async def test_keeping_or_deleting_delivered_jobs_adds_few_page_reads_to_a_claim(
+    length: Length, report: Callable
+) -> None:
     costs = (await kept.measure(jobs=length(100_000, 2_000_000)))["claim"]
     pages = {name: cost["pages"] for name, cost in costs.items()}
     report(pages)

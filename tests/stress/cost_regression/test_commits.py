@@ -20,7 +20,7 @@ def _param(case: Case) -> object:
 
 @pytest.mark.timed
 @pytest.mark.parametrize("case", [_param(case) for case in CASES])
-async def test_producers_keep_80_percent_of_their_commit_rate_with_notify(
+async def test_producers_keep_80_percent_of_their_commit_rate_when_notify_is_enabled(
     case: Case, length: Length, report: Callable
 ) -> None:
     figures = await compare_notify(case, turns=length(1, 3))

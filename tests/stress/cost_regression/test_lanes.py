@@ -18,7 +18,7 @@ async def durable() -> AsyncIterator[Installation]:
         yield installation
 
 
-async def test_burst_for_one_entity_is_parked_in_few_claims(
+async def test_burst_of_jobs_for_one_entity_needs_few_claim_statements(
     durable: Installation, length: Length, report: Callable
 ) -> None:
     figures = await lanes.burst_claims(durable, length)

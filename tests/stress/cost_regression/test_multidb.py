@@ -44,7 +44,7 @@ async def test_unresponsive_databases_do_not_delay_other_databases(
 
 @pytest.mark.timed
 @pytest.mark.long
-async def test_busy_database_causes_at_most_3x_the_delay_of_a_busy_destination(
+async def test_busy_database_delays_other_jobs_at_most_3x_as_much_as_a_busy_destination(
     length: Length, report: Callable[[object], None]
 ) -> None:
     figures = await measured(length, "quiet")

@@ -22,7 +22,7 @@ def test_retention_cleanup_raises_pages_per_claim_by_at_most_50_percent(figures:
     assert figures["cleaning_claim_pages_ratio"] <= 1.5
 
 
-def test_the_table_and_its_indexes_grow_at_most_1_5_times_under_turnover(figures: Figures) -> None:
+def test_job_table_and_its_indexes_grow_at_most_1_5x_as_jobs_are_added_and_deleted(figures: Figures) -> None:
     # Ignore small indexes, where a few extra pages would look like large growth.
     large = [name for name, pages in figures["turnover_settled_pages"].items() if pages > 10]
     assert "job" in large

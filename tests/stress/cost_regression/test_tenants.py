@@ -30,7 +30,7 @@ async def times(length: Length) -> Figures:
     return await measured(length, "deliveries", "backlog")
 
 
-def test_idle_statements_with_many_endpoints_are_at_most_3x_those_with_ten(counts: Figures) -> None:
+def test_idle_replica_sends_at_most_3x_the_statements_with_many_endpoints_as_with_ten(counts: Figures) -> None:
     assert counts["ratios"]["idle_statements"] <= 3, counts["measured"]
 
 
@@ -53,7 +53,7 @@ def test_endpoint_throughput_is_at_least_a_quarter_of_single_destination_through
 
 @pytest.mark.timed
 @pytest.mark.parametrize(("name", "most"), [("quiet_tenant_p99", 3), ("quiet_destination_p99", 2)])
-def test_busy_and_failing_tenants_delay_quiet_jobs_little_more_than_a_busy_destination(
+def test_busy_and_failing_tenants_add_limited_latency_for_quiet_tenants_and_destinations(
     times: Figures, length: Length, name: str, most: float
 ) -> None:
     p99_ms, baseline_ms = times["measured"][name]

@@ -31,7 +31,7 @@ async def installed(sandbox, folder, dsn, destinations):
         yield installation, connection
 
 
-async def test_idle_reads_at_most_double_between_1_000_and_100_000_scheduled_jobs(
+async def test_idle_replica_reads_at_most_2x_the_buffers_with_100x_as_many_scheduled_jobs(
     sandbox, tmp_path, several, receiver, length, report
 ):
     seconds = length(90, 600)
@@ -56,7 +56,7 @@ async def test_idle_reads_at_most_double_between_1_000_and_100_000_scheduled_job
     assert of_three <= 3 * many
 
 
-async def test_backlog_at_most_doubles_reads_per_healthy_job_during_a_long_transaction(
+async def test_backlog_at_most_doubles_buffer_reads_per_healthy_job_during_a_long_transaction(
     sandbox, tmp_path, several, receiver, length, report
 ):
     seconds, backlog = length(120, 600), length(100_000, 1_000_000)

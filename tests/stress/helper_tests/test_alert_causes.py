@@ -11,7 +11,7 @@ ALERT = Alert(HOUR + 6 * MINUTE, 5 * HOUR + MINUTE, FAILING, "shop", "critical")
 BROKEN = [ALERT._replace(until_s=2 * HOUR), ALERT._replace(from_s=2 * HOUR + 6 * MINUTE)]
 
 
-def test_an_alert_that_lasts_as_long_as_its_cause_passes() -> None:
+def test_alert_that_lasts_as_long_as_its_cause_is_neither_unexpected_nor_missing() -> None:
     assert (find_cause(ALERT, [OUTAGE]), list(find_missing_alerts([ALERT], [OUTAGE], DAY))) == (OUTAGE, [])
 
 
@@ -26,7 +26,9 @@ def test_expected_alert_counts_as_missing_unless_it_fires_continuously(alerts: l
 
 
 @pytest.mark.parametrize(("minutes", "excuses"), [(1, False), (5, True)])
-def test_only_a_long_machine_stall_exempts_destination_alerts(minutes: int, *, excuses: bool) -> None:
+def test_only_a_long_machine_stall_excuses_unexpected_or_missing_destination_alerts(
+    minutes: int, *, excuses: bool
+) -> None:
     stalled = stall_cause(2 * HOUR, 2 * HOUR + minutes * MINUTE)
     needless = Alert(2 * HOUR, 2 * HOUR + MINUTE, OLD, "crm", "critical")
     assert (find_cause(needless, [stalled]) is stalled) == excuses

@@ -38,7 +38,7 @@ def test_overlap_with_a_timed_out_attempt_of_a_finished_job_is_allowed(abandoned
 
 
 @pytest.mark.parametrize(("closed_s", "freezes", "overlaps"), [(None, [], 1), (None, FROZEN, 0), (0.9, [], 0)])
-def test_lane_overlap_is_reported_only_if_a_live_replica_awaits_the_earlier_request(closed_s, freezes, overlaps):
+def test_overlapping_requests_are_reported_only_if_a_live_replica_awaits_the_earlier_one(closed_s, freezes, overlaps):
     verdict = RunResult(0)
     oracle._check_lane_overlaps(
         [request(1, 0.0, 3.0, closed_s=closed_s), request(2, 1.0, 1.1, replica="two")], verdict, freezes

@@ -41,7 +41,7 @@ def test_job_is_late_if_it_arrives_after_its_time_bound(at_s, late):
         (Exemption(16, 30), 1),
     ],
 )
-def test_exemption_covers_only_its_own_jobs_and_period(excuse, late):
+def test_lateness_exemption_covers_only_its_own_jobs_and_period(excuse, late):
     assert verdict_on(Journal([JOB], [excuse]), arrival(JOB, 15)).late == late
 
 
@@ -79,7 +79,7 @@ def healthy(destination):
 @pytest.mark.parametrize(
     ("incident", "is_spared", "late"), [("bad_topic", True, 1), ("bad_topic", False, 0), ("silent", True, 0)]
 )
-def test_healthy_job_is_not_exempted_by_a_partial_failure_of_its_destination(incident, is_spared, late):
+def test_healthy_job_may_not_be_late_just_because_its_destination_fails_other_jobs(incident, is_spared, late):
     job = healthy("bad_topic")._replace(is_spared=is_spared)
     assert verdict_on(Journal([job], [Exemption(0, 100, incident=incident)]), arrival(job, 101)).late == late
 
@@ -100,7 +100,7 @@ def test_only_unattempted_jobs_ahead_of_a_healthy_job_extend_its_time_bound(inse
     ("status", "at_s", "waited_s", "late"),
     [(204, 2, 19.9, 0), (204, 2, 20.1, 1), (429, 2, 10.1, 1), (204, 0.5, 10.1, 1), (204, 12, 10.1, 1)],
 )
-def test_only_jobs_accepted_during_the_wait_extend_a_small_receivers_time_bound(status, at_s, waited_s, late):
+def test_time_bound_at_a_low_capacity_receiver_grows_only_with_jobs_accepted_meanwhile(status, at_s, waited_s, late):
     """At 70% of the receiver's capacity, 140 jobs take 10 s."""
     job = healthy("small_receiver")
     others = (arrival(job._replace(job=id_), at_s, status) for id_ in range(2, 142))
@@ -116,7 +116,7 @@ def test_job_inserted_after_a_pause_must_not_arrive_before_the_resume(job, at_s,
 @pytest.mark.parametrize(
     ("at_s", "freezes", "late"), [(8, [], 1), (6, [], 0), (8, [("a", 2, 5)], 0), (8, [("b", 2, 5)], 1)]
 )
-def test_request_to_a_replaced_url_is_late_after_the_reload_time_bound(at_s, freezes, late):
+def test_request_to_a_replaced_url_is_a_violation_once_the_reload_time_bound_has_passed(at_s, freezes, late):
     verdict = RunResult(0)
     check_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
     assert verdict.late == late
@@ -153,7 +153,7 @@ def test_overdue_job_requires_a_finding_that_explains_the_delay(findings, unexpl
 
 
 @pytest.mark.parametrize(("jobs", "at_s", "unexplained"), [(3, 9, 0), (2, 59, 0), (2, 61, 2)])
-def test_a_short_wait_and_a_few_retries_need_no_finding(jobs, at_s, unexplained):
+def test_job_with_a_short_wait_or_few_retries_need_not_be_reported_as_a_problem(jobs, at_s, unexplained):
     assert inspected(set(), jobs=jobs, at_s=at_s).unexplained == unexplained
 
 

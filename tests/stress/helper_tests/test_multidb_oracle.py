@@ -38,18 +38,16 @@ def test_data_attributed_to_the_correct_database_is_not_a_violation() -> None:
 
 
 @pytest.mark.parametrize("header", ["db2", "db3", "", None])
-def test_wrong_or_missing_database_header_counts_as_misnamed(header: str | None) -> None:
+def test_wrong_or_missing_database_header_is_a_violation(header: str | None) -> None:
     assert found(replace(TO_DESTINATION, relay_database=header)) == {"misnamed": 1}
 
 
-def test_database_header_sent_to_an_endpoint_counts_as_misnamed() -> None:
+def test_database_header_sent_to_an_endpoint_is_a_violation() -> None:
     assert found(replace(TO_ENDPOINT, relay_database="db1")) == {"misnamed": 1}
 
 
 @pytest.mark.parametrize(("header", "figures"), [(None, {}), ("", {"misnamed": 1})])
-def test_database_header_in_single_database_mode_counts_as_misnamed(
-    header: str | None, figures: dict[str, int]
-) -> None:
+def test_database_header_in_single_database_mode_is_a_violation(header: str | None, figures: dict[str, int]) -> None:
     assert found(replace(TO_DESTINATION, relay_database=header), records={"": RECORDS["db1"]}) == figures
 
 
@@ -70,7 +68,7 @@ def test_page_showing_another_databases_data_is_detected(kind: str) -> None:
     assert found(pages=[page]) == {"crossed": 1}
 
 
-def test_page_kind_that_never_shows_its_databases_data_fails_the_coverage_check() -> None:
+def test_coverage_check_fails_if_one_kind_of_page_never_shows_data_from_its_database() -> None:
     pages = [Page(kind, "db1", "/", 200, set() if kind == "portal" else {"db1"}) for kind in PAGE_KINDS]
     assert check_page_coverage(["db1"], pages) == ["the portal shows nothing of db1, and answers [200]"]
 

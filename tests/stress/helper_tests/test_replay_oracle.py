@@ -18,7 +18,7 @@ def requests(*numbers: int, attempt: int = 1) -> list[Request]:
     )
 
 
-def test_live_job_between_replayed_jobs_counts_as_an_inversion() -> None:
+def test_new_job_between_replayed_jobs_is_an_ordering_violation() -> None:
     assert inversions(as_ordered_requests(requests(100, 1, 2, 2, 3, 101))) == []
     assert len(inversions(as_ordered_requests(requests(1, 100, 2)))) == 1
     assert len(inversions(as_ordered_requests(requests(2, 1)))) == 1

@@ -65,7 +65,7 @@ def test_check_identifies_the_violated_guarantee_from_the_requests(requests, exp
         ("search", 150, {"late"}),
     ],
 )
-def test_job_may_be_delayed_only_in_a_phase_that_lists_it_as_waiting(waiting, at_s, expected):
+def test_job_may_be_delayed_only_in_a_soak_phase_that_expects_the_delay(waiting, at_s, expected):
     assert broken([sent(ONE, 1), sent(TWO, at_s)], waiting=[waiting]) == expected
 
 

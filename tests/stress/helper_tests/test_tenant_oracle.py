@@ -68,7 +68,7 @@ def test_job_and_request_for_an_unsubscribed_endpoint_count_as_leaked(event: Eve
     assert found(replace(RECORD, events={"a": event})) == {"leaked": 2}
 
 
-def test_a_request_to_a_replaced_url_is_stale() -> None:
+def test_request_to_a_replaced_url_is_reported_as_stale() -> None:
     assert found(RECORD, replace(arrival(), revision=0)) == {"stale": 1}
 
 
@@ -88,7 +88,7 @@ def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, de
     assert found(record).get("lost", 0) == lost
 
 
-def test_a_run_without_a_delivery_to_an_endpoint_fails() -> None:
+def test_chaos_run_without_a_delivery_to_an_endpoint_is_reported_as_not_testing_tenants() -> None:
     verdict = oracle.RunResult(0)
     check(RECORD, [], verdict)
     assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])

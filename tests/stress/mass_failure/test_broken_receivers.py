@@ -42,7 +42,9 @@ def durable():
         yield postgres
 
 
-async def test_40_hanging_receivers_and_a_low_file_limit_delay_jobs_at_most_half_a_deadline(sandbox, durable, report):
+async def test_40_hanging_receivers_and_a_low_file_limit_delay_jobs_by_at_most_half_of_deadline_s(
+    sandbox, durable, report
+):
     # Each healthy destination is measured on its first jobs. Using five keeps one machine stall from moving the median.
     names = Destinations([f"healthy-{n}" for n in range(5)], hanging=[f"hangs-{n}" for n in range(40)])
     async with start_traffic(sandbox, durable, names, backlog=100, hard_limit=FEW_FILES) as traffic:
@@ -77,7 +79,7 @@ async def test_2000_failing_destinations_do_not_delay_healthy_ones(files, sandbo
     assert find_violations(plan, crowd, control, noisy=length.is_short) == []
 
 
-async def test_mass_failure_without_notify_keeps_median_latency_within_10x_of_the_control(sandbox, durable, report):
+async def test_mass_failure_raises_median_latency_at_most_10x_when_notify_is_off(sandbox, durable, report):
     plan = Plan(ENOUGH_FILES, deadline_s=8, backlog=20, per_s=100, turns=8, turn_s=1.25, notify=False)
     crowd, control = await measure(sandbox, durable, plan, WITH_FAILURES, CONTROL)
     report(f"crowd:   {crowd}\ncontrol: {control}")

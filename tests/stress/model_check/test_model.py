@@ -10,7 +10,7 @@ from tests.support.scenario import Length
 
 
 @pytest.mark.needs("spin", "gcc")
-def test_protocol_holds_in_every_state_and_each_broken_variant_fails(
+def test_lane_protocol_passes_the_model_checker_and_each_broken_variant_fails(
     length: Length, report: Callable[[object], None]
 ) -> None:
     argv = ["sh", Path(__file__).with_name("check.sh"), *length(["--quick"], [])]

@@ -15,5 +15,5 @@ def test_mutation_is_caught_by_its_check(fault: Mutation) -> None:
 
 
 @pytest.mark.parametrize("fault", mechanism_mutations(), ids=lambda fault: fault.name)
-def test_disabling_a_mechanism_fails_its_test(fault: Mutation) -> None:
+def test_disabling_a_scheduler_mechanism_makes_the_test_for_that_mechanism_fail(fault: Mutation) -> None:
     assert run_mutation(fault) == CAUGHT, fault.mistake

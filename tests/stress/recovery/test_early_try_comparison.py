@@ -17,7 +17,7 @@ GAP_S = {"destinations": 40, "endpoints": 140}
 
 
 @pytest.mark.parametrize("receivers", ["destinations", "endpoints"])
-async def test_early_tries_do_not_significantly_delay_healthy_jobs(receivers, seed, length, report):
+async def test_extra_early_retries_do_not_significantly_delay_healthy_jobs(receivers, seed, length, report):
     """A short run samples some of the failure scenarios, and a full run covers all of them."""
     troubles = comparison_scenarios(seed, every_s=20, gap_s=GAP_S[receivers])
     names, later = random.Random(seed).sample(sorted(troubles), length(SIDE_BY_SIDE, len(troubles))), []

@@ -158,7 +158,9 @@ def test_every_healthy_job_arrives_in_time_without_an_operator(name, measured, r
 
 
 @pytest.mark.long
-async def test_without_early_tries_jobs_wait_for_their_planned_retries(sandbox, postgres, template, tmp_path, report):
+async def test_jobs_wait_for_the_regular_retry_schedule_if_early_retries_are_disabled(
+    sandbox, postgres, template, tmp_path, report
+):
     off = {"retry": {"early": False}}
     cases = {name: replace(case, settings=off) for name, case in CASES.items() if case.has_outage}
     found = await measure(cases, lambda dsn: all_arrived(dsn, PLANNED_S), sandbox, postgres, template, folder=tmp_path)

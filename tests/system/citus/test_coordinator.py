@@ -9,7 +9,7 @@ from tests.system.citus.cluster import PAGE, Cluster
 HAS_SCHEMA = "SELECT to_regnamespace('outbox') IS NOT NULL"
 
 
-async def test_coordinator_job_commits_with_worker_rows_while_a_replica_listens(
+async def test_job_on_the_coordinator_commits_together_with_worker_rows_despite_sending_notify(
     cluster: Cluster, receiver: Receiver
 ) -> None:
     cluster.configure_coordinator(receiver.url())

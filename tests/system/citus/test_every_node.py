@@ -39,7 +39,7 @@ async def test_committed_job_is_stored_on_the_worker_with_the_customers_shard(cl
     assert await cluster.run("SELECT count(*) FROM new_job") == [(0,)]
 
 
-async def test_new_job_table_rejects_inserts_while_its_trigger_is_disabled(cluster: Cluster) -> None:
+async def test_table_named_new_job_rejects_inserts_while_its_trigger_is_disabled(cluster: Cluster) -> None:
     await cluster.install_on_every_node()
     await cluster.psql(f"{UNSAFE} ALTER TABLE new_job DISABLE TRIGGER insert_job")
     with pytest.raises(psycopg.errors.CheckViolation, match="new_job_needs_its_trigger"):

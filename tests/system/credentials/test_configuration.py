@@ -99,7 +99,7 @@ def test_secret_url_is_rejected_if_plain_http_or_unset(refused: LoadErrors) -> N
     assert line == "relay.yaml:1: destinations.shop.url: environment variable NOPE is not set or empty"
 
 
-def test_overlapping_topics_warning_covers_secret_urls_without_showing_them(loaded: Load) -> None:
+def test_warning_about_overlapping_topics_compares_secret_urls_without_showing_them(loaded: Load) -> None:
     each = (f"{name}: {{url: {{env: {name.upper()}}}, signed: false, topics: [a]}}" for name in "abc")
     text = f"destinations: {{{', '.join(each)}}}"
     [warning] = warnings(loaded(text, A=f"https://a.example/{HIDDEN}", B="https://a.example/"))

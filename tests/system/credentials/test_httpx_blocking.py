@@ -72,7 +72,9 @@ async def test_jobs_share_one_token_fetched_by_the_blocking_httpx_auth_package(i
     assert len(provider.arrivals) == 1
 
 
-async def test_attempts_that_time_out_in_a_blocked_auth_flow_send_nothing_and_are_freed(start, receiver, skip_time):
+async def test_attempts_that_time_out_in_a_blocked_auth_flow_send_nothing_and_free_the_payload(
+    start, receiver, skip_time
+):
     def flow(request):
         begun.append(len(request.content))
         may_go_on.wait(WAIT_TIMEOUT_S)

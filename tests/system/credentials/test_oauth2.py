@@ -129,13 +129,13 @@ async def test_token_renewals_back_off_while_the_receiver_keeps_returning_401(
 
 
 @pytest.mark.parametrize("number", [429, 503])
-async def test_token_provider_gets_no_request_during_its_retry_after(oauth: OAuthSetup, number: int) -> None:
+async def test_token_provider_gets_no_request_during_its_retry_after_delay(oauth: OAuthSetup, number: int) -> None:
     oauth.identity.answer = status(number, Retry_After="600")
     found = {outcome(await oauth.send()) for _ in range(3)}
     assert (found, len(oauth.identity.arrivals)) == ({f"status {number}; it is asked again after 600 s"}, 1)
 
 
-async def test_token_is_requested_again_after_the_providers_retry_after(oauth: OAuthSetup) -> None:
+async def test_token_is_requested_again_after_the_providers_retry_after_delay(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="0.01")
     await oauth.send()
     oauth.identity.answer = oauth.provider.answer
@@ -147,7 +147,7 @@ async def test_token_is_requested_again_after_the_providers_retry_after(oauth: O
     assert len(oauth.identity.arrivals) == 2
 
 
-async def test_token_providers_retry_after_is_capped_at_one_hour(oauth: OAuthSetup) -> None:
+async def test_retry_after_delay_from_a_token_provider_is_capped_at_one_hour(oauth: OAuthSetup) -> None:
     oauth.identity.answer = status(429, Retry_After="Fri, 01 Jan 2100 00:00:00 GMT")
     assert outcome(await oauth.send()) == "status 429; it is asked again after 3600 s"
 

@@ -41,7 +41,7 @@ async def test_relay_migrate_has_nothing_to_do_after_django_installs_the_schema(
 
 
 @pytest.mark.parametrize("version", [LATEST, LATEST + 1], ids=["current", "newer"])
-async def test_migrated_schema_is_not_changed_or_locked(project: Project, version: int) -> None:
+async def test_migrate_neither_changes_nor_locks_an_up_to_date_schema(project: Project, version: int) -> None:
     await migrate(project.dsn())
     if version > LATEST:
         project.query("INSERT INTO outbox.migration SELECT max(version) + 1, 'next', '', false FROM outbox.migration")
@@ -53,7 +53,9 @@ async def test_migrated_schema_is_not_changed_or_locked(project: Project, versio
 
 
 @pytest.mark.parametrize("roles", [True, False])
-async def test_upgrade_keeps_jobs_and_the_choice_of_roles(project: Project, *, roles: bool) -> None:
+async def test_schema_upgrade_keeps_jobs_and_whether_separate_database_roles_are_used(
+    project: Project, *, roles: bool
+) -> None:
     project.query(ROLES)
     await migrate(project.dsn(), load_migrations()[:OLDER], roles=roles)
     project.query(INSERT)
@@ -82,7 +84,9 @@ async def test_older_schema_owned_by_another_role_is_not_upgraded_and_causes_a_w
     assert project.query("SELECT name FROM django_migrations") == ["0001"]
 
 
-async def test_suggested_grant_ends_the_warning_for_a_current_schema(project: Project) -> None:
+async def test_running_the_suggested_grant_silences_the_migrate_warning_for_an_up_to_date_schema(
+    project: Project,
+) -> None:
     await migrate(project.dsn("postgres"))
     project.query(project.manage("migrate", "--verbosity=0").partition("run: ")[2])
     assert project.manage("migrate", "--verbosity=0") == ""
@@ -95,7 +99,7 @@ async def test_producer_role_can_enqueue(project: Project) -> None:
     assert project.query("SELECT topic FROM outbox.job") == ["a"]
 
 
-async def test_schema_only_dump_causes_advice_to_run_relay_migrate(project: Project) -> None:
+async def test_schema_restored_from_a_schema_only_dump_gets_advice_to_run_relay_migrate(project: Project) -> None:
     await migrate(project.dsn())
     project.query("DELETE FROM outbox.migration")
     assert "schema-only dump; run `relay migrate`" in project.manage("migrate")
@@ -155,7 +159,7 @@ async def test_lock_timeout_fails_the_upgrade_and_leaves_the_schema_unchanged(pr
     assert project.version() == OLDER
 
 
-async def test_project_migrations_inherit_no_lock_or_timeout(project: Project) -> None:
+async def test_project_migrations_inherit_no_lock_or_lock_timeout_from_the_outbox_upgrade(project: Project) -> None:
     await migrate(project.dsn(), load_migrations()[:OLDER])
     statement = """CREATE TABLE seen AS SELECT current_setting('lock_timeout'), count(*) FROM pg_locks
                     WHERE pid = pg_backend_pid() AND (relation = 'outbox.job'::regclass OR locktype = 'advisory')"""
@@ -180,7 +184,7 @@ def test_migration_with_an_exported_script_still_applies(project: Project) -> No
     assert project.version() == LATEST
 
 
-def test_app_upgrades_after_the_script_of_an_earlier_release(project: Project) -> None:
+def test_django_app_upgrades_a_schema_installed_by_the_sql_script_of_an_earlier_release(project: Project) -> None:
     parts = [part.decode() for part in script_parts(0, one_login=True)]
     # Omit the last migration and its record.
     project.add_migration(f"migrations.RunSQL({parts[:-3] + parts[-1:]!r})")

@@ -164,7 +164,7 @@ async def test_old_and_merged_replicas_report_no_config_mismatch_with_both_secre
     assert ([name for name, _ in differing], find_disagreements(differing)) == (["billing"], {})
 
 
-async def test_sync_rejects_a_generation_lower_than_one_databases_and_reports_that_database(relays: Relays):
+async def test_sync_command_reports_a_database_that_has_a_newer_config_generation(relays: Relays):
     for name in relays.old:
         await relays.deploy_old(name)
     relays.merged.configure(**relays.page() | {"registry": {"generation": 4}})

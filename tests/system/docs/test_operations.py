@@ -197,7 +197,7 @@ def sides() -> Iterator[tuple[Postgres, Postgres]]:
 
 
 @pytest.mark.long
-async def test_advance_ids_prevents_job_id_reuse_after_logical_replication(
+async def test_advance_ids_command_prevents_job_id_reuse_after_logical_replication(
     sides: tuple[Postgres, Postgres], tmp_path: Path
 ) -> None:
     blue, green = sides

@@ -137,7 +137,7 @@ async def test_systemd_unit_commands_deliver_a_job(machine: Machine, receiver: R
 
 
 @pytest.mark.long
-async def test_cron_job_delivers_silently_and_the_watch_script_alerts_only_until_it_runs(
+async def test_cron_job_delivers_silently_and_the_watch_script_alerts_only_before_the_first_run(
     machine: Machine, receiver: Receiver
 ) -> None:
     *settings, line = machine.example("cron").splitlines()

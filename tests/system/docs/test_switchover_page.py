@@ -110,7 +110,7 @@ async def test_switching_back_makes_the_original_primary_writable_again(cluster:
     await cluster.deliver_job(first, 3)
 
 
-async def test_database_level_read_only_fence_replicates_and_is_reset_on_the_new_primary(cluster: Cluster) -> None:
+async def test_database_read_only_setting_replicates_and_can_be_reset_on_the_new_primary(cluster: Cluster) -> None:
     old, new = cluster.servers.primary, cluster.servers.standby
     async with connected(as_shop(old.dsn("app"))) as session:
         await run_block(old, "fence database")

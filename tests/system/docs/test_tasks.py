@@ -271,7 +271,7 @@ async def test_documented_commands_find_a_job_by_its_entity_key(shop: Shop) -> N
     assert arrival.key in await shop.type(show, job)
 
 
-async def test_documented_retry_commands_override_a_one_hour_retry_after(shop: Shop) -> None:
+async def test_documented_retry_commands_override_a_one_hour_retry_after_header(shop: Shop) -> None:
     # Retry-After delays both the destination and the job for an hour, so both documented commands are needed.
     shop.receiver.answer = status(503, **{"Retry-After": "3600"})
     job = await shop.insert()

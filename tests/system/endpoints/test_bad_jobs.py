@@ -53,7 +53,7 @@ async def test_new_job_for_a_failing_endpoint_does_not_wait_for_the_next_probe(i
     assert not await value(connection, "SELECT probing FROM outbox.endpoint")
 
 
-async def test_endpoint_failing_for_an_hour_gets_only_probes_alternating_old_and_new_jobs(
+async def test_endpoint_failing_for_an_hour_gets_only_probe_requests_alternating_old_and_new_jobs(
     installation, connection, receiver
 ):
     await enable(installation, {**SLOW_RETRIES, "probe_cap_s": 0.05})

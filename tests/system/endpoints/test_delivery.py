@@ -57,7 +57,7 @@ async def test_changed_endpoint_url_applies_to_the_next_job_without_notify(insta
     assert await value(connection, "SELECT max(attempts) FROM outbox.job") == 1
 
 
-async def test_pausing_an_endpoint_stops_an_entitys_next_job_until_it_is_resumed(installation, connection, receiver):
+async def test_next_job_of_an_entity_waits_until_its_paused_endpoint_is_resumed(installation, connection, receiver):
     await enable(installation)
     name = await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
@@ -154,7 +154,7 @@ async def test_late_committing_endpoint_job_is_delivered_without_notify(installa
     assert numbers(await receiver.wait_for(1)) == [7]
 
 
-async def test_tenant_with_hanging_endpoints_stays_within_its_limit_and_blocks_no_other(
+async def test_tenant_with_hanging_endpoints_stays_within_its_limit_and_blocks_no_other_tenant(
     installation, connection, receiver
 ):
     await enable(installation, {"max_in_flight_per_tenant": 6}, replica={"connection_budget": 32})

@@ -48,7 +48,9 @@ async def test_rejected_endpoint_job_becomes_dead_and_the_entitys_next_job_is_de
     assert await rows(connection, EVENTS) == []
 
 
-async def test_endpoint_retry_after_is_still_honored_after_a_replica_restart(installation, connection, receiver):
+async def test_endpoints_retry_after_header_is_still_honored_after_a_replica_restart(
+    installation, connection, receiver
+):
     await enable(installation)
     await add(connection, "acme", receiver.url("/busy"))
     await add(connection, "globex", receiver.url("/free"))

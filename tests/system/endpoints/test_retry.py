@@ -17,7 +17,7 @@ HUGE_RETRY_AFTER = status(429, Retry_After="99999999")
 
 
 @pytest.mark.parametrize("how", ["endpoint", "job", "sql"])
-async def test_endpoint_retry_or_url_change_ends_a_huge_retry_after_and_keeps_job_order(
+async def test_endpoint_retry_command_or_url_change_ends_a_retry_after_delay_and_keeps_job_order(
     installation, connection, receiver, how
 ):
     await enable(installation, SLOW)
@@ -38,7 +38,7 @@ async def test_endpoint_retry_or_url_change_ends_a_huge_retry_after_and_keeps_jo
     assert numbers(receiver.arrivals) == [0, 0, 1, 2]
 
 
-async def test_late_retry_after_from_the_old_url_does_not_delay_jobs_for_the_new_url(
+async def test_late_retry_after_header_from_the_old_url_does_not_delay_jobs_for_the_new_url(
     installation, connection, receiver
 ):
     await enable(installation, SLOW)
@@ -62,7 +62,7 @@ async def test_late_retry_after_from_the_old_url_does_not_delay_jobs_for_the_new
     await wait_for_status(connection, await insert(connection, "acme"), "done")
 
 
-async def test_endpoint_retry_ends_a_retry_after_that_exists_only_in_the_replicas_memory(
+async def test_endpoint_retry_command_ends_a_retry_after_delay_that_is_not_stored_yet(
     installation, connection, receiver
 ):
     """An in-flight request keeps the replica's queue alive, and a row lock keeps the Retry-After from being stored."""
@@ -92,7 +92,7 @@ async def test_endpoint_retry_ends_a_retry_after_that_exists_only_in_the_replica
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
 
 
-async def test_job_retry_command_ends_an_endpoints_retry_after(installation, connection, receiver):
+async def test_job_retry_command_ends_an_endpoints_retry_after_delay(installation, connection, receiver):
     await enable(installation, SLOW)
     await add(connection, "acme", receiver.url())
     refused = await insert(connection, "acme")

@@ -143,7 +143,7 @@ async def written(
     return Written(places, given | {(way, "made"): text for way, text in made.items()})
 
 
-def test_receiver_gets_the_path_query_and_header_credentials(written: Written) -> None:
+def test_receiver_gets_the_credentials_in_the_url_path_query_and_headers(written: Written) -> None:
     assert written.found_in("requests") == {(way, name) for way in WAYS for name in ("path", "query", "header")}
 
 

@@ -19,7 +19,7 @@ _NAMES = ("failing", "paused", "scheduled", "dying", "redriven", "replayed", "un
 
 
 @pytest.mark.slow
-async def test_job_show_reports_the_actual_reason_for_each_delay(installation, receiver, connection, seed):
+async def test_job_show_command_reports_the_actual_reason_for_each_delay(installation, receiver, connection, seed):
     dice = random.Random(seed)
     failures = {"/failing": dice.randint(1, 3), "/dying": 1}
     refusal, answers, seen = dice.choice([400, 404, 422, 500]), {}, Counter()

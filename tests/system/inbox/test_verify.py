@@ -45,7 +45,7 @@ def test_database_header_is_read_but_not_covered_by_the_signature() -> None:
     assert outbox.verify(sent | {"Relay-Database": "south"}, JOB.body, [SECRET]).database == "south"
 
 
-def test_event_without_a_sequence_is_deduplicated_but_not_checked_for_order() -> None:
+def test_event_without_a_sequence_header_is_deduplicated_but_not_checked_for_order() -> None:
     sent = signed()
     del sent["Relay-Sequence"]
     event = outbox.verify(sent, JOB.body, [SECRET])

@@ -65,7 +65,7 @@ def test_demo_upholds_all_guarantees_and_ignores_libpq_environment_variables(fol
 
 
 @pytest.mark.long
-def test_demo_with_tenants_leaks_nothing_and_catches_up_in_order(folder: Path) -> None:
+def test_demo_with_tenants_leaks_no_events_and_delivers_all_events_in_order(folder: Path) -> None:
     with start(folder, "--tenants", "--seconds", "5", "--json") as demo:
         output, _ = demo.communicate()
     assert demo.returncode == 0, output

@@ -100,47 +100,47 @@ def test_repeat_counts_as_a_retry_after_a_rejection_and_as_a_duplicate_after_suc
     assert (summary.delivered, summary.retries, summary.duplicates, summary.inversions) == (1, 1, 2, 0)
 
 
-def test_request_for_an_earlier_job_is_an_inversion() -> None:
+def test_job_that_arrives_after_a_later_job_is_an_ordering_violation() -> None:
     assert summarize(arrivals=(arrival(2, "b"), arrival(1, "a"))).inversions == 1
 
 
-def test_sending_a_job_before_its_predecessor_is_accepted_is_an_inversion() -> None:
+def test_sending_a_job_before_its_predecessor_is_accepted_is_an_ordering_violation() -> None:
     assert summarize(arrivals=(arrival(1, "a", accepted=False), arrival(2, "b"))).inversions == 1
 
 
-def test_next_job_after_a_rejected_duplicate_is_not_an_inversion() -> None:
+def test_next_job_after_a_rejected_duplicate_is_not_an_ordering_violation() -> None:
     arrivals = (arrival(1, "a"), arrival(1, "a", accepted=False), arrival(2, "b"))
     assert summarize(arrivals=arrivals).inversions == 0
 
 
 @pytest.mark.parametrize("sequence", [1, 2], ids=["of one job", "of two jobs"])
-def test_concurrent_requests_in_one_lane_are_an_inversion(sequence: int) -> None:
+def test_concurrent_requests_for_one_entity_are_an_ordering_violation(sequence: int) -> None:
     arrivals = (arrival(1, "a", at=(1.0, 3.0)), arrival(sequence, "a", at=(2.9, 4.0)))
     assert summarize(arrivals=arrivals).inversions == 1
 
 
-def test_request_that_starts_and_ends_during_another_request_is_an_inversion() -> None:
+def test_request_that_starts_and_ends_during_another_request_is_an_ordering_violation() -> None:
     arrivals = (arrival(1, "a", at=(2.0, 3.0)), arrival(1, "a", at=(1.0, 4.0)))
     assert summarize(arrivals=arrivals).inversions == 1
 
 
-def test_retry_that_overlaps_an_abandoned_request_is_not_an_inversion() -> None:
+def test_retry_that_overlaps_an_abandoned_request_is_not_an_ordering_violation() -> None:
     assert summarize(arrivals=(abandoned(1, "a", at=(1.0, 4.0)), arrival(1, "a", at=(3.0, 5.0)))).inversions == 0
 
 
-def test_abandoned_request_that_ends_after_the_next_job_is_not_an_inversion() -> None:
+def test_abandoned_request_that_ends_after_the_next_job_is_not_an_ordering_violation() -> None:
     assert summarize(arrivals=(arrival(1, "a"), arrival(2, "b"), abandoned(1, "a"), arrival(3, "c"))).inversions == 0
 
 
-def test_next_job_after_only_an_abandoned_request_is_an_inversion() -> None:
+def test_sending_a_job_whose_predecessor_was_abandoned_is_an_ordering_violation() -> None:
     assert summarize(arrivals=(abandoned(1, "a"), arrival(2, "b"))).inversions == 1
 
 
-def test_job_sent_too_early_is_an_inversion_even_if_its_request_is_abandoned() -> None:
+def test_job_sent_too_early_is_an_ordering_violation_even_if_its_request_is_abandoned() -> None:
     assert summarize(arrivals=(arrival(1, "a", accepted=False), abandoned(2, "b"))).inversions == 1
 
 
-def test_job_sent_too_early_is_an_inversion_even_if_its_retry_ends_first() -> None:
+def test_job_sent_too_early_is_an_ordering_violation_even_if_its_retry_ends_first() -> None:
     arrivals = (arrival(1, "a", at=(1.0, 3.0)), arrival(2, "b", at=(5.0, 6.0)), abandoned(2, "b", at=(2.0, 7.0)))
     assert summarize(arrivals=arrivals).inversions == 1
 

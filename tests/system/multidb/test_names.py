@@ -48,7 +48,7 @@ async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
 
 @pytest.mark.long
 @pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
-async def test_duplicate_database_is_served_once_its_address_points_to_another_server(
+async def test_second_name_for_a_database_is_served_once_its_address_points_to_another_server(
     sleepers, shop, several, address, own, template, mode
 ):
     dsn = several("acme")["acme"]
@@ -63,7 +63,7 @@ async def test_duplicate_database_is_served_once_its_address_points_to_another_s
 
 
 @pytest.mark.long
-async def test_duplicate_that_moves_to_an_unmigrated_database_is_reported_as_not_polled(
+async def test_second_name_for_a_database_is_unusable_after_moving_to_an_unmigrated_database(
     sleepers, shop, several, address, own
 ):
     dsn = several("acme")["acme"]

@@ -110,7 +110,7 @@ async def test_three_databases_are_served_while_the_application_holds_82_connect
 
 
 @pytest.mark.parametrize(("reserve", "served"), [({}, 3), ({"connection_reserve": 10}, 1)])
-async def test_default_connection_reserve_exempts_three_databases_and_an_explicit_one_only_one(
+async def test_three_databases_are_exempt_from_the_default_reserve_but_one_from_an_explicit_reserve(
     installation, receiver, own, twelve, application, reserve, served
 ):
     await leave_free(application, own, 13)
@@ -132,7 +132,7 @@ async def test_database_without_free_connections_is_logged_as_no_room_with_advic
     assert "database.sleep_after_s" in refusal["why"]
 
 
-async def test_no_room_database_is_served_once_connections_become_free(
+async def test_skipped_database_is_served_once_its_server_has_free_connections(
     installation, receiver, own, twelve, application
 ):
     await leave_free(application, own, 16)
@@ -168,7 +168,9 @@ async def test_connection_reserve_of_zero_lets_a_replica_use_the_last_connection
     assert names(replica, "database_served") == set(four)
 
 
-async def test_more_databases_fit_without_a_listen_connection_each(installation, receiver, own, twelve, application):
+async def test_replica_serves_more_databases_if_they_need_no_listen_connections(
+    installation, receiver, own, twelve, application
+):
     await leave_free(application, own, 24)
 
     replica = await start_and_wait_for_databases(installation, receiver, twelve, notify=False)

@@ -161,7 +161,7 @@ async def test_job_whose_claim_was_lost_is_not_resent_while_its_request_is_in_fl
     assert replica.logged("lease_lost") == []
 
 
-async def test_failure_from_a_lost_claim_does_not_settle_the_newer_claim(
+async def test_failed_attempt_of_a_lost_claim_does_not_overwrite_the_jobs_newer_claim(
     crashing: CrashingDatabase, replica: Replica, receiver: Receiver, held: Held
 ) -> None:
     held.statuses = [500, 204]

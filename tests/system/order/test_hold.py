@@ -21,7 +21,7 @@ async def answer(arrival: Arrival) -> web.StreamResponse:
     return web.Response(status=500 if arrival.path == "/broken" else 204)
 
 
-async def test_pause_open_breaker_and_retry_after_stop_deliveries_without_using_attempts(
+async def test_pause_open_breaker_and_retry_after_header_each_stop_deliveries_and_use_no_attempts(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = answer

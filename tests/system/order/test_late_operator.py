@@ -85,7 +85,7 @@ async def blocked_behind(store: Store, jobs: Jobs) -> int:
 
 @pytest.mark.parametrize("behind", ["before", "meanwhile"])
 @pytest.mark.parametrize("name", VERBS)
-async def test_lower_id_committed_during_an_operator_action_leaves_no_lane_stuck(
+async def test_lower_job_id_committed_during_an_operator_action_leaves_no_entity_blocked(
     store: Store, jobs: Jobs, open_database: Open, name: str, behind: str
 ) -> None:
     """Without the second transaction of lanes.locked, nothing would unblock the last job."""

@@ -165,7 +165,7 @@ async def test_job_whose_claim_reply_was_lost_does_not_become_a_dead_letter(
     assert await deliver(other) == [id_]
 
 
-async def test_next_job_started_by_a_settle_with_a_lost_reply_does_not_become_a_dead_letter(
+async def test_next_job_does_not_become_a_dead_letter_if_the_reply_that_started_it_is_lost(
     store: Store, other: Store, jobs: Jobs, proxy: DroppingProxy
 ) -> None:
     _, second = await jobs.add_many(2, "e")

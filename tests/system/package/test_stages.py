@@ -67,7 +67,7 @@ def test_failed_stage_fails_the_run_but_later_stages_still_run(tmp_path: Path) -
     assert done.returncode != 0
 
 
-def test_only_variable_selects_one_stage_and_is_not_passed_to_nested_make(tmp_path: Path) -> None:
+def test_make_variable_named_only_selects_one_stage_and_is_not_passed_to_nested_make(tmp_path: Path) -> None:
     done = nightly(project(tmp_path, PARTS), "ONLY=last")
     assert (done.returncode, results(done.stdout)) == (0, [("last", "passed")])
     assert (tmp_path / "last").read_text() == "ONLY=\n"

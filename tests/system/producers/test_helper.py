@@ -271,14 +271,14 @@ def test_scheduling_a_timer_again_changes_its_time_unless_keep_time_is_set(shop:
 
 
 @pytest.mark.usefixtures("current_span")
-def test_timer_gets_the_current_span(shop: str, shop_owner: str) -> None:
+def test_timer_stores_the_traceparent_of_the_current_span(shop: str, shop_owner: str) -> None:
     with psycopg.connect(shop) as connection:
         connection.execute(*outbox.psycopg(TIMERS[1]))
     with psycopg.connect(shop_owner) as connection:
         assert connection.execute("SELECT traceparent FROM outbox.timer").fetchall() == [(TRACEPARENT,)]
 
 
-def test_priority_of_the_transaction_applies_to_jobs_and_timers(unlocked: str, shop_owner: str) -> None:
+def test_outbox_priority_setting_of_the_transaction_applies_to_jobs_and_timers(unlocked: str, shop_owner: str) -> None:
     with psycopg.connect(unlocked) as connection:
         connection.execute("SET LOCAL outbox.priority = 3")
         connection.execute(*outbox.psycopg(BINARY, replace(BINARY, priority=1)))

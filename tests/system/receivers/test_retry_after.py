@@ -47,7 +47,7 @@ MAX_RETRY_AFTER_S = 86_400  # the maximum Retry-After that the relay honors, in 
     ids=["seconds", "date", "a date 50 years away", "300 years of seconds", "half a second", "the longest of three"],
 )
 @pytest.mark.parametrize("status", [429, 503])
-async def test_retry_after_delays_all_jobs_of_the_destination_and_is_capped_at_a_day(
+async def test_retry_after_header_delays_all_jobs_of_the_destination_and_is_capped_at_a_day(
     receivers: Receivers, status: int, hint: Callable[[], str], at_least_s: float, at_most_s: float
 ) -> None:
     destination = receivers.destination()
@@ -70,13 +70,13 @@ async def test_retry_after_delays_all_jobs_of_the_destination_and_is_capped_at_a
 
 
 @pytest.mark.parametrize("hint", ["-1", "Infinity", "NaN", "1e9", "0x10", "soon", "", "Fri, 31 Dec 1999 00:00:00 GMT"])
-async def test_invalid_or_past_retry_after_is_ignored(receivers: Receivers, hint: str) -> None:
+async def test_invalid_or_past_retry_after_header_is_ignored(receivers: Receivers, hint: str) -> None:
     response = b"HTTP/1.1 429 X\r\nRetry-After: %s\r\n%s" % (hint.encode(), NO_BODY)
     result = await receivers.deliver(receivers.destination(), in_turn(response, OK), max_attempts=2)
     assert (result.status, result.attempts, result.failed) == ("done", 2, [("status", 429)])
 
 
-async def test_retry_after_is_honored_even_if_the_response_body_is_malformed(receivers: Receivers) -> None:
+async def test_retry_after_header_is_honored_even_if_the_response_body_is_malformed(receivers: Receivers) -> None:
     destination = receivers.destination()
     destination.handler = respond_with(
         b"HTTP/1.1 429 X\r\nRetry-After: 3600\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"
@@ -86,7 +86,7 @@ async def test_retry_after_is_honored_even_if_the_response_body_is_malformed(rec
     assert await receivers.failed(job) == [("status", 429)]
 
 
-async def test_invalid_retry_after_is_quoted_in_the_error_detail(receivers: Receivers) -> None:
+async def test_invalid_retry_after_header_is_quoted_in_the_error_detail(receivers: Receivers) -> None:
     result = await receivers.deliver(
         receivers.destination(), respond_with(b"HTTP/1.1 429 X\r\nRetry-After: soon\r\n" + NO_BODY)
     )

@@ -51,7 +51,7 @@ def as_seen_with(delivery: Delivery, secret: str = SECRET, *, now_s: float | Non
 
 
 @LIBRARIES
-def test_signature_matches_the_libraries_published_example_and_verifies(verified: Verifier) -> None:
+def test_signature_matches_the_example_published_by_the_standard_webhooks_libraries(verified: Verifier) -> None:
     ours = signature([secret_bytes(SECRET_OF_THE_LIBRARIES)], ID, TIMESTAMP_S, BODY)
     assert ours == SIGNATURE
     headers = {"webhook-id": ID, "webhook-timestamp": str(TIMESTAMP_S), "webhook-signature": ours}

@@ -103,6 +103,6 @@ async def test_404_for_deleting_a_missing_document_counts_as_success(files, inst
     assert files() == {}
 
 
-async def test_ping_with_its_own_requests_entry_writes_only_the_ping_document(files, installation):
+async def test_ping_command_with_its_own_request_template_writes_only_the_ping_document(files, installation):
     await installation.succeed("ping", "search")
     assert files() == {"docs/relay-ping": {"type": "relay.ping", "destination": "search"}}

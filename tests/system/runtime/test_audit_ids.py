@@ -42,7 +42,7 @@ async def test_jobs_are_delivered_despite_a_lagging_audit_sequence(behind, recei
     await receiver.wait_for(1)
 
 
-async def test_check_reports_a_lagging_audit_sequence_until_advance_ids_runs(behind):
+async def test_check_command_reports_a_lagging_audit_sequence_until_relay_advance_ids_is_run(behind):
     found = await behind.command("check")
     [line] = [each for each in found.output.splitlines() if "outbox.operation would reuse id 1," in each]
     assert (found.code, line.split()[0], line.endswith("run `relay advance-ids`")) == (1, "fault", True)
@@ -51,14 +51,14 @@ async def test_check_reports_a_lagging_audit_sequence_until_advance_ids_runs(beh
 
 
 @pytest.mark.parametrize("command", ["pause shop", "job cancel 1", "sync"])
-async def test_audited_command_fails_and_suggests_advance_ids(behind, receiver: Receiver, command):
+async def test_audited_command_fails_and_suggests_relay_advance_ids(behind, receiver: Receiver, command):
     await insert(behind.dsn)
     behind.configure({**shop(receiver), "search": {"url": receiver.url(), "topics": ["*"]}})
     done = await behind.command(*command.split())
     assert (done.code, "run `relay advance-ids`" in done.error) == (5, True), done.error
 
 
-async def test_replica_whose_sync_fails_suggests_advance_ids_and_still_delivers(behind, receiver: Receiver):
+async def test_replica_whose_sync_fails_suggests_relay_advance_ids_and_still_delivers(behind, receiver: Receiver):
     both = {**shop(receiver), "search": {"url": receiver.url(), "topics": ["*"]}}
     behind.configure(both, databases=named_databases({"acme": behind.dsn}), registry={"generation": 1})
     replica = await behind.start()

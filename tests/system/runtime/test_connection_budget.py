@@ -17,7 +17,7 @@ INSERT = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job WHERE destination LIKE %s"
 
 
-async def test_replica_and_check_warn_if_max_in_flight_exceeds_the_budget_with_endpoints(
+async def test_replica_and_check_command_warn_if_max_in_flight_exceeds_its_share_of_the_budget(
     installation: Installation, receiver: Receiver
 ) -> None:
     shop = {"url": receiver.url(), "max_in_flight": 71}
@@ -79,7 +79,7 @@ async def test_replica_without_free_file_descriptors_shuts_down_with_exit_code_0
     assert await replica.stop() == 0
 
 
-async def test_replica_and_check_warn_if_the_payload_budget_exceeds_memory(
+async def test_replica_and_check_command_warn_if_the_payload_budget_exceeds_memory(
     installation: Installation, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"payload_budget_bytes": 1 << 40})

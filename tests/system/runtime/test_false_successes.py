@@ -65,7 +65,7 @@ async def test_html_success_responses_are_counted_and_only_the_first_is_logged(m
 
 
 @modes("run", without=["endpoint"])
-async def test_switch_to_html_responses_causes_a_finding_until_the_next_plain_success(mode, receiver):
+async def test_switch_to_html_responses_is_reported_until_the_next_non_html_success(mode, receiver):
     installation = mode.installation
     await mode.configure("shop")
     await installation.succeed("sync")

@@ -38,7 +38,7 @@ async def replica(installation, connection, receiver):
     await connection.execute("DROP TABLE products; DROP SCHEMA outbox_capture CASCADE")
 
 
-async def test_row_is_upserted_if_it_matches_when_and_deleted_otherwise(connection, receiver):
+async def test_row_is_upserted_if_it_matches_the_when_condition_and_is_deleted_otherwise(connection, receiver):
     await connection.execute("INSERT INTO products VALUES (1, true)")
     await connection.cursor().executemany("UPDATE products SET is_public = %s", [[False], [None], [True]])
     await connection.execute("DELETE FROM products")
@@ -46,7 +46,7 @@ async def test_row_is_upserted_if_it_matches_when_and_deleted_otherwise(connecti
     assert sent(receiver) == [UPSERT, DELETE, DELETE, UPSERT, DELETE]
 
 
-async def test_renamed_column_causes_a_dead_letter_until_the_when_path_is_updated(
+async def test_renamed_column_causes_a_dead_letter_until_the_when_condition_is_updated(
     installation, connection, receiver, replica
 ):
     await connection.execute("ALTER TABLE products RENAME is_public TO visible; INSERT INTO products VALUES (1, true)")
@@ -81,7 +81,7 @@ async def test_neither_a_redrive_nor_a_replay_publishes_a_private_row(installati
     assert sent(receiver) == [DELETE] * 3
 
 
-async def test_otherwise_branch_has_its_own_success_when_check(installation, connection, receiver, replica):
+async def test_otherwise_request_has_its_own_success_when_condition(installation, connection, receiver, replica):
     async def proxy_then_receiver(_arrival):
         return web.Response(status=404, text="no route" if len(receiver.arrivals) == 1 else "no document")
 

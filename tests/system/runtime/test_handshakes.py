@@ -87,7 +87,9 @@ async def test_shutdown_releases_jobs_queued_for_a_handshake_without_counting_an
 
 
 @pytest.mark.parametrize("endpoints", [False, True])
-async def test_check_mentions_slow_tls_only_with_endpoints(installation: Installation, *, endpoints: bool) -> None:
+async def test_check_command_mentions_slow_tls_only_with_endpoints(
+    installation: Installation, *, endpoints: bool
+) -> None:
     installation.environment["ENDPOINT_KEY"] = KEY
     installation.configure({}, **({"endpoints": SECTION} if endpoints else {}))
     lines = (await installation.command("check")).output.splitlines()

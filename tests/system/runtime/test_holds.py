@@ -47,7 +47,7 @@ async def test_response_410_pauses_the_destination_until_resumed(
     assert {arrival.headers["Relay-Attempt"] for arrival in receiver.arrivals} == {"1"}
 
 
-async def test_retry_after_delays_the_destination_and_counts_an_attempt_for_one_job_only(
+async def test_retry_after_header_delays_the_destination_and_counts_an_attempt_for_one_job_only(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy_at_first(_arrival: Arrival) -> web.StreamResponse:
@@ -99,7 +99,7 @@ async def test_open_breaker_does_not_use_up_the_attempts_of_waiting_jobs(
     assert len(refused) < 40
 
 
-async def test_job_retry_and_resume_now_deliver_the_backlog_despite_a_retry_after(
+async def test_job_retry_and_resume_now_commands_deliver_a_backlog_despite_a_retry_after_header(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async def busy(_arrival: Arrival) -> web.StreamResponse:

@@ -41,7 +41,7 @@ async def test_incident_is_reported_once_by_two_replicas_and_across_a_restart(mo
 
 @pytest.mark.slow
 @modes("sleeping", without=["single", "endpoint", "several", "run"])
-async def test_visit_checks_incidents_and_wakes_the_database_only_to_send_an_event(mode, connection, receiver):
+async def test_incident_check_wakes_a_sleeping_database_only_to_send_an_event(mode, connection, receiver):
     await configure(mode, 3_600)
     await connection.execute(UNROUTED)
     replica = await mode.start()

@@ -287,7 +287,7 @@ async def test_reload_adds_a_database_and_a_destination(installation, receiver: 
 
 
 @pytest.mark.parametrize(("generation", "expected"), [(4, ["old"]), (5, ["old"]), (6, ["old", "shop"])])
-async def test_replica_syncs_only_to_a_higher_generation_and_retires_nothing(
+async def test_replica_syncs_destinations_only_for_a_newer_config_generation_and_retires_none(
     installation, receiver: Receiver, several, generation, expected
 ):
     dsns = several("acme")
@@ -312,7 +312,9 @@ async def test_failed_sync_of_a_database_succeeds_after_the_missing_indexes_are_
     assert database_headers(await receiver.wait_for(1)) == ["acme"]
 
 
-async def test_missing_topic_catalog_is_written_without_a_new_generation(installation, receiver: Receiver, several):
+async def test_missing_topic_catalog_is_written_without_a_new_config_generation(
+    installation, receiver: Receiver, several
+):
     dsns = several("acme")
     await migrate(dsns["acme"], endpoints=True)
     await run(dsns["acme"], "INSERT INTO outbox.destination (name, topics) VALUES ('shop', '{other}')")
@@ -323,7 +325,9 @@ async def test_missing_topic_catalog_is_written_without_a_new_generation(install
     assert await run(dsns["acme"], "SELECT topics FROM outbox.destination") == [(["other"],)]
 
 
-async def test_reload_with_a_new_generation_syncs_the_new_topic_catalog(installation, receiver: Receiver, several):
+async def test_reload_with_a_new_config_generation_syncs_the_new_topic_catalog(
+    installation, receiver: Receiver, several
+):
     dsns = several("acme")
     await migrate(dsns["acme"], endpoints=True)
     installation.environment["ENDPOINT_KEY"] = KEY

@@ -275,7 +275,7 @@ async def test_reloads_under_load_lose_and_reorder_no_jobs(
         assert replica.logged("configuration_refused") == replica.logged("job_reclaimed") == []
 
 
-async def test_retry_after_stays_in_effect_when_a_reload_changes_the_destination(
+async def test_retry_after_delay_stays_in_effect_when_a_reload_changes_the_destination(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     receiver.answer = status(503, Retry_After="3600")

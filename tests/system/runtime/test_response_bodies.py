@@ -28,7 +28,9 @@ def returning(text, status=200):
 
 
 @modes("single", without=["endpoint"])
-async def test_response_200_that_fails_success_when_is_retried_and_job_show_has_both_bodies(mode, receiver, connection):
+async def test_200_that_fails_success_when_is_retried_and_job_show_command_prints_both_bodies(
+    mode, receiver, connection
+):
     await mode.configure("shop", **setting("ok", "success_when"), **setting("store", "store_responses"), retry=RETRIES)
     rejected, accepted = '{"ok": false, "error": "ledger locked"}', '{"ok": true, "ledger": 4100}'
     receiver.answer = returning(rejected)

@@ -36,7 +36,7 @@ async def run(installation):
 
 
 @pytest.mark.usefixtures("shop")
-async def test_run_makes_one_early_try_for_retries_scheduled_by_an_older_release_and_exits(
+async def test_until_idle_run_retries_one_job_early_if_an_older_release_scheduled_the_retries(
     installation, connection, receiver
 ):
     receiver.answer = status(503)
@@ -49,7 +49,9 @@ async def test_run_makes_one_early_try_for_retries_scheduled_by_an_older_release
 
 
 @pytest.mark.usefixtures("shop")
-async def test_run_does_not_wait_for_early_tries_that_become_due_one_after_another(installation, connection, receiver):
+async def test_until_idle_run_does_not_wait_for_early_retries_that_become_due_one_after_another(
+    installation, connection, receiver
+):
     receiver.answer = status(422)
     first, *_ = await insert_planned(connection, jobs=100, kind="rejected", failing_s=3_600)
     await connection.execute("UPDATE outbox.job SET run_at = now() + (id - %s) * interval '0.95 s'", [first])
@@ -59,7 +61,7 @@ async def test_run_does_not_wait_for_early_tries_that_become_due_one_after_anoth
     assert 1 <= len(receiver.arrivals) < 100
 
 
-async def test_run_schedules_an_early_try_for_a_later_run(shop, installation, connection, receiver):
+async def test_until_idle_run_schedules_an_early_retry_for_the_next_run(shop, installation, connection, receiver):
     shop(retry={"base_s": 3_600, "early": True})
     receiver.answer = status(503)
     await connection.execute(INSERT, ["t", None, 1])
@@ -70,7 +72,9 @@ async def test_run_schedules_an_early_try_for_a_later_run(shop, installation, co
     assert (await run(installation))["delivered"] == 1
 
 
-async def test_run_expedites_waiting_retries_within_the_rate_limit(shop, installation, connection, receiver):
+async def test_until_idle_run_sends_waiting_retries_early_within_the_rate_limit(
+    shop, installation, connection, receiver
+):
     shop(rate_per_s=1.5, max_in_flight=1)
     await insert_waiting(connection, jobs=4, status=503)
 
@@ -91,7 +95,7 @@ async def test_custom_retry_delays_disable_early_tries_unless_retry_early_is_tru
     assert (await run(installation))["delivered"] == delivered
 
 
-async def test_early_tries_respect_retry_after(shop, installation, connection, receiver):
+async def test_early_tries_respect_the_retry_after_header(shop, installation, connection, receiver):
     async def answer(arrival):
         return await (accept if len(receiver.arrivals) == 1 else status(429, Retry_After="600"))(arrival)
 
@@ -119,7 +123,7 @@ async def test_expired_job_gets_no_early_try(shop, installation, connection, rec
 
 
 @pytest.mark.usefixtures("shop")
-async def test_aborted_early_try_keeps_the_planned_attempt_and_waits_for_the_deadline(
+async def test_aborted_early_try_keeps_the_regular_retry_and_delays_the_job_past_deadline_s(
     installation, connection, receiver
 ):
     receiver.answer = never_respond
@@ -140,7 +144,7 @@ async def test_aborted_early_try_keeps_the_planned_attempt_and_waits_for_the_dea
 
 
 @pytest.mark.parametrize(("jobs", "ends"), [(1, "dead"), (4, "done")])
-async def test_job_survives_429s_up_to_max_attempts_only_if_other_jobs_are_throttled_too(
+async def test_429s_do_not_exhaust_a_jobs_attempts_unless_it_is_the_only_throttled_job(
     shop, installation, connection, receiver, jobs, ends
 ):
     async def answer(arrival):
@@ -158,7 +162,7 @@ async def test_job_survives_429s_up_to_max_attempts_only_if_other_jobs_are_throt
 
 
 @pytest.mark.usefixtures("shop")
-async def test_job_retry_command_runs_the_planned_attempt_immediately(installation, connection, receiver):
+async def test_job_retry_command_runs_the_next_regular_retry_immediately(installation, connection, receiver):
     receiver.answer = status(500)
     [job] = await insert_planned(connection, attempts=11)
     await installation.succeed("job", "retry", str(job), "--yes")
@@ -168,7 +172,9 @@ async def test_job_retry_command_runs_the_planned_attempt_immediately(installati
 
 @modes("single", "sleeping", "run", without=["endpoint"])
 @pytest.mark.parametrize("early", [True, False])
-async def test_resume_now_sends_one_job_even_if_all_jobs_are_waiting_for_a_retry(mode, connection, receiver, early):
+async def test_resume_now_command_sends_one_job_even_if_all_jobs_are_waiting_for_a_retry(
+    mode, connection, receiver, early
+):
     await mode.configure("shop", retry={"early": early})
     receiver.answer = status(422)
     await insert_planned(connection, jobs=3, kind="rejected", failing_s=3_000)
@@ -188,7 +194,7 @@ async def test_resume_now_sends_one_job_even_if_all_jobs_are_waiting_for_a_retry
     ("retry", "why"),
     [({}, None), ({"early": False}, "retry.early is false"), ({"cap_s": 60}, "the configuration sets retry.cap_s")],
 )
-async def test_status_explains_why_early_tries_are_off(shop, installation, retry, why):
+async def test_status_command_explains_why_early_tries_are_off(shop, installation, retry, why):
     shop(retry=retry)
     await installation.succeed("sync")
     found = re.search(r"early tries +off, because ([^;\n]+)", (await installation.command("status", "shop")).output)

@@ -14,7 +14,7 @@ NO_VISIT = {"sleep_after_s": 0.1, "visit_s": 365 * 86_400}
 DEBUG = {"level": "debug"}
 
 
-async def test_visit_delivers_a_new_job_and_the_replica_then_deletes_its_replica_row(
+async def test_periodic_check_finds_a_new_job_and_the_replica_deregisters_after_delivering_it(
     installation, connection, receiver
 ):
     installation.configure({"shop": {"url": receiver.url(), "topics": ["*"]}}, database=QUICK)
@@ -82,7 +82,7 @@ async def test_sleeping_database_listed_under_two_names_is_served_under_the_firs
     assert database_headers(await receiver.wait_for(3)) == ["first"] * 3
 
 
-async def test_destination_added_by_a_reload_gets_its_waiting_job_before_the_next_visit(installation, receiver):
+async def test_destination_added_by_a_reload_gets_its_waiting_job_without_a_periodic_check(installation, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await run(installation.dsn, "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'new', '{}')")
     replica = await installation.start()

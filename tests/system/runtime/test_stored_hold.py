@@ -47,7 +47,7 @@ async def requests_to_shop(connection, receiver):
 
 
 @pytest.mark.parametrize("ending", [signal.SIGTERM, signal.SIGKILL])
-async def test_retry_after_survives_a_replica_restart(held, installation, connection, receiver, ending):
+async def test_retry_after_delay_survives_a_replica_restart(held, installation, connection, receiver, ending):
     await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status = 'running')")
     held.signal(ending)
     await held.ended()
@@ -56,20 +56,22 @@ async def test_retry_after_survives_a_replica_restart(held, installation, connec
 
 
 @pytest.mark.parametrize("held", [403], indirect=True)
-async def test_new_replica_respects_the_retry_after_of_a_running_replica(held, installation, connection, receiver):
+async def test_new_replica_respects_a_retry_after_header_that_another_replica_received(
+    held, installation, connection, receiver
+):
     await installation.start("two")
     await held.stop()
     assert await requests_to_shop(connection, receiver) == 1
 
 
-async def test_resume_now_clears_a_stored_retry_after(held, installation, connection):
+async def test_resume_now_command_clears_a_stored_retry_after_delay(held, installation, connection):
     await held.stop()
     await installation.succeed("resume", "--now", "shop")
     await installation.start("two")
     await until(connection, LATER_JOBS_ARE_DONE)
 
 
-async def test_lower_retry_after_cap_shortens_a_stored_retry_after(held, installation, connection, receiver):
+async def test_lowering_retry_after_cap_s_shortens_a_stored_retry_after_delay(held, installation, connection, receiver):
     await held.stop()
     configure(installation, receiver, retry_after_cap_s=1)
     await installation.start("two")
@@ -77,7 +79,7 @@ async def test_lower_retry_after_cap_shortens_a_stored_retry_after(held, install
 
 
 @pytest.mark.parametrize("how", ["restart", "reload"])
-async def test_retry_after_is_dropped_when_the_destination_moves_to_another_server(
+async def test_retry_after_delay_is_dropped_when_the_destination_moves_to_another_server(
     held, installation, connection, receiver, how
 ):
     async with Receiver() as new:

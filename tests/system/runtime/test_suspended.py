@@ -57,7 +57,7 @@ async def test_first_signature_after_a_suspend_has_the_current_time(
     assert age_s(receiver.arrivals[1]) < 300
 
 
-async def test_chained_job_after_a_suspend_has_the_current_time_and_uses_one_attempt(
+async def test_entitys_next_job_after_a_suspend_is_signed_with_the_current_time_in_one_attempt(
     replica: Replica, connection: Connection, receiver: Receiver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Settling a job starts the entity's next job directly, without a separate claim."""

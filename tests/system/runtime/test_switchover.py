@@ -65,7 +65,7 @@ async def test_replica_stays_on_a_read_only_primary_until_the_standby_is_promote
 
 
 @pytest.mark.long
-async def test_api_and_the_portals_move_to_the_new_primary(cluster):
+async def test_api_and_portal_switch_to_the_new_primary(cluster):
     installation, old, new = cluster
     api, embedded, alone = free_port(), free_port(), free_port()
     origin = f"http://127.0.0.1:{embedded}"

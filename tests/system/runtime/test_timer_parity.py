@@ -312,7 +312,7 @@ async def a_policy_without_the_revoke(way):
 
 @pytest.mark.parametrize("is_timer", [False, True], ids=["job", "timer"])
 @pytest.mark.parametrize(("case", "of_job", "of_timer"), CASES)
-async def test_job_and_timer_each_have_the_documented_result(
+async def test_scheduled_job_and_timer_each_behave_as_documented(
     installation, connection, receiver, case, of_job, of_timer, is_timer
 ):
     way = Way(is_timer, installation, connection, receiver)
@@ -321,5 +321,5 @@ async def test_job_and_timer_each_have_the_documented_result(
     assert await case(way) == (of_timer if is_timer else of_job)
 
 
-def test_manual_lists_exactly_the_intended_differences():
+def test_docs_list_exactly_the_intended_differences_between_jobs_and_timers():
     assert {row[0] for row in table("docs/produce/timers.md", "difference")} == INTENDED

@@ -44,7 +44,7 @@ async def test_timer_is_delivered_to_an_endpoint_added_after_scheduling(installa
     assert [each.body for each in await receiver.wait_for(1)] == [b"[42]"]
 
 
-async def test_sleeping_database_wakes_for_its_timer_without_a_regular_visit(installation, connection, receiver):
+async def test_sleeping_database_wakes_for_its_timer_without_a_periodic_check(installation, connection, receiver):
     installation.configure(shop(receiver), database=NO_VISIT)
     await installation.command("sync")
     await connection.execute(SCHEDULE, ("order-42", "4 s"))
@@ -54,7 +54,7 @@ async def test_sleeping_database_wakes_for_its_timer_without_a_regular_visit(ins
     await receiver.wait_for(1)
 
 
-async def test_visit_finds_a_timer_scheduled_while_the_database_was_asleep(installation, connection, receiver):
+async def test_periodic_check_finds_a_timer_scheduled_while_the_database_was_asleep(installation, connection, receiver):
     installation.configure(shop(receiver), database={"sleep_after_s": 0.1, "visit_s": 0.3}, log=DEBUG)
     await installation.command("sync")
     await connection.execute(SCHEDULE, ("later", "3 days"))

@@ -111,7 +111,9 @@ async def test_time_limit_leaves_unsent_jobs_pending_without_counting_an_attempt
     assert left == [("pending", 0)] * (3 - summary["delivered"])
 
 
-async def test_run_logs_a_time_limit_that_is_too_short_for_rate_per_s_total(installation: Installation) -> None:
+async def test_run_logs_an_error_if_its_time_limit_is_too_short_for_rate_per_s_total(
+    installation: Installation,
+) -> None:
     limits = {"slow": {"rate_per_s_total": 0.01}, "quick": {"rate_per_s_total": 1}, "own": {"rate_per_s": 0.01}}
     installation.configure({name: {"url": "http://127.0.0.1:9/", **each} for name, each in limits.items()})
     done = await installation.command("run", "--until-idle", "--time-limit", "1m")
@@ -119,7 +121,7 @@ async def test_run_logs_a_time_limit_that_is_too_short_for_rate_per_s_total(inst
     assert [(each["destination"], each["needed_s"]) for each in errors] == [("slow", HEARTBEAT_S + 100)]
 
 
-async def test_overdue_finding_suggests_a_longer_time_limit_for_rate_per_s_total(
+async def test_jobs_overdue_finding_suggests_a_longer_time_limit_if_rate_per_s_total_is_low(
     installation: Installation, connection: Connection
 ) -> None:
     slow = {"url": "http://127.0.0.1:9/", "rate_per_s_total": 0.01}
@@ -179,7 +181,7 @@ async def test_sigterm_lets_a_run_finish_its_request_and_the_summary_reports_the
     assert replica.events[-1].items() >= {"ended": "signal", "delivered": 1}.items()
 
 
-async def test_status_has_no_findings_between_runs_but_reports_missed_runs(
+async def test_status_command_reports_no_problem_between_runs_but_reports_missed_runs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1h"})
@@ -212,7 +214,7 @@ async def test_run_starts_with_probes_if_the_destination_failed_in_the_previous_
     assert (await run(installation))["delivered"] == 60 - before - len(probes)
 
 
-async def test_retry_after_persists_across_runs_and_databases_until_resume_now(
+async def test_retry_after_delay_applies_across_runs_and_databases_until_the_resume_now_command(
     installation: Installation, receiver: Receiver, several: Several
 ) -> None:
     async def busy(arrival: Arrival) -> web.StreamResponse:
@@ -288,7 +290,7 @@ async def test_run_exits_with_3_at_the_time_limit_if_the_database_is_unreachable
     assert (done.code, done.output) == (3, "")
 
 
-async def test_run_delivers_to_endpoints_and_their_retry_after_persists_across_runs(
+async def test_run_delivers_to_endpoints_and_keeps_their_retry_after_delays_for_the_next_run(
     installation: Installation, receiver: Receiver, several: Several
 ) -> None:
     async def busy(arrival: Arrival) -> web.StreamResponse:
@@ -399,7 +401,7 @@ async def test_run_exits_with_3_if_a_table_lock_blocks_its_claim(
     assert (done.code, "the claim loop could not finish" in done.error) == (3, True), done.error
 
 
-async def test_destination_failing_finding_needs_a_failure_in_a_second_run(
+async def test_destination_is_reported_as_failing_only_after_it_fails_in_a_second_run(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     receiver.answer = status(503)
@@ -417,7 +419,7 @@ async def test_destination_failing_finding_needs_a_failure_in_a_second_run(
     assert await finding_codes(installation) == ["destination_failing"]
 
 
-async def test_replica_and_visit_rows_with_future_timestamps_are_not_treated_as_live(
+async def test_replica_and_visit_table_rows_with_future_timestamps_do_not_count_as_a_live_replica(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, database={"visit_s": "1m"})

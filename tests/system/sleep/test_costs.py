@@ -38,7 +38,7 @@ async def test_database_that_stays_awake_gets_a_listen_connection(sleepers, sing
     )
 
 
-async def test_wake_request_waiting_for_a_max_awake_slot_opens_no_separate_visit_connection(sleepers, several):
+async def test_wake_request_that_waits_for_a_max_awake_slot_opens_no_extra_connection(sleepers, several):
     await sleepers.configure(several("north", "south"), database={"max_awake": 1, "sleep_after_s": STAY_AWAKE_S})
     await sleepers.start()
     await sleepers.deliver("south")
@@ -48,7 +48,7 @@ async def test_wake_request_waiting_for_a_max_awake_slot_opens_no_separate_visit
     assert {link.is_visit for link in sleepers.proxy.links[before:]} == {False}
 
 
-async def test_visit_that_detects_a_change_runs_the_work_query_on_the_same_connection(sleepers, single):
+async def test_periodic_check_that_detects_a_change_queries_for_work_on_the_same_connection(sleepers, single):
     await sleepers.configure(single, database={"visit_s": 0.3})
     await sleepers.start()
     await eventually(lambda: any(link.is_short_visit for link in sleepers.proxy.links), "a short visit has come")
@@ -73,7 +73,7 @@ async def pending_maintenance_with_other_replica(sleepers, destination):
 
 
 @pytest.mark.parametrize(("destination", "wakes"), [("shop", False), ("elsewhere", True)])
-async def test_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destinations(
+async def test_maintenance_is_left_to_an_awake_replica_that_has_the_same_destinations(
     sleepers, single, destination, wakes
 ):
     await sleepers.configure(single)
@@ -84,7 +84,7 @@ async def test_visit_leaves_maintenance_to_an_awake_replica_with_the_same_destin
 
 
 @pytest.mark.long
-async def test_maintenance_left_to_a_replica_that_then_dies_runs_without_a_periodic_visit(sleepers, single):
+async def test_replica_takes_over_maintenance_from_a_dead_replica_without_a_periodic_check(sleepers, single):
     await sleepers.configure(single)
     async with pending_maintenance_with_other_replica(sleepers, "shop"):
         await sleepers.start()

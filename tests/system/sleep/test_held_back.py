@@ -145,7 +145,7 @@ async def test_databases_with_only_held_back_jobs_have_no_open_connection(sleepe
 
 @pytest.mark.long
 @pytest.mark.parametrize("way", long_except(WAYS, "breaker"))
-async def test_held_back_jobs_are_delivered_after_recovery_without_a_wake_request_or_visit(
+async def test_held_back_jobs_are_delivered_after_recovery_without_a_wake_request_or_periodic_check(
     sleepers, mail, several, way
 ):
     await mail.configure(several(*HELD), way, retry_after_s=3)
@@ -183,7 +183,7 @@ async def test_database_asleep_with_rate_limited_jobs_wakes_for_another_destinat
 
 
 @pytest.mark.long
-async def test_database_with_an_in_flight_request_stays_awake_while_others_take_turns(sleepers, mail, several):
+async def test_database_with_an_in_flight_request_stays_awake_while_others_wake_and_sleep(sleepers, mail, several):
     others = [f"other{number}" for number in range(MAX_AWAKE + 1)]
     await mail.configure(several("sending", *others), "hanging")
     await mail.start_with_a_job_in(["sending"])

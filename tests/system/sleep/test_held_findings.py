@@ -52,7 +52,7 @@ async def findings(sleepers, database):
     ]
 
 
-async def test_sleeping_database_has_a_finding_until_its_held_back_job_is_delivered(sleepers, held):
+async def test_sleeping_database_reports_a_failing_destination_until_its_delayed_job_is_delivered(sleepers, held):
     assert await findings(sleepers, "south") == [("destination_failing", "shop")]
 
     await sleepers.command("south", "resume", "--now", "shop")
@@ -65,19 +65,19 @@ async def test_sleeping_database_has_a_finding_until_its_held_back_job_is_delive
 
 @pytest.mark.long
 @pytest.mark.usefixtures("held")
-async def test_resume_now_clears_the_finding_before_any_replica_wakes(sleepers):
+async def test_resume_now_command_clears_the_reported_problem_before_the_database_is_woken(sleepers):
     await sleepers.command("south", "resume", "--now", "shop")
 
     assert await findings(sleepers, "south") == []
 
 
 @pytest.mark.usefixtures("held")
-async def test_retry_after_is_reported_only_in_a_database_with_a_waiting_job(sleepers):
+async def test_retry_after_delay_is_reported_only_in_a_database_with_a_waiting_job(sleepers):
     assert "Retry-After" in await printed(sleepers, "south", "job", "show", "2")
     assert "Retry-After" not in await printed(sleepers, "west", "status")
 
 
-async def test_database_waiting_for_a_max_awake_slot_has_a_finding_for_its_held_back_job(sleepers, several):
+async def test_database_waiting_for_a_max_awake_slot_still_reports_a_failing_destination(sleepers, several):
     others = {name: {"url": sleepers.receiver.url(), "topics": [f"{name}.*"]} for name in ("mail", "audit")}
     await sleepers.configure(
         several("north", "south", "west"), others, endpoints=None, database={"max_awake": 1, "visit_s": 1}
@@ -98,7 +98,7 @@ async def test_database_waiting_for_a_max_awake_slot_has_a_finding_for_its_held_
     assert await run(sleepers.dsns["south"], "SELECT max(claims) FROM outbox.job") == [(0,)]
 
 
-async def test_brief_database_list_error_leaves_no_finding_in_a_database_visited_meanwhile(sleepers, several):
+async def test_brief_database_list_error_is_not_stored_as_a_problem_by_a_periodic_check(sleepers, several):
     dsns = several("north", "west", "control")
     control = ControlDatabase(dsns["control"])
     await control.create()

@@ -184,7 +184,7 @@ async def test_jobs_arrive_in_order_in_all_random_scenarios_with_sleeping_databa
 
 
 @pytest.mark.timed
-async def test_due_job_is_delivered_within_a_bounded_number_of_visits(sleepers, several, seed):
+async def test_due_job_is_delivered_within_a_bounded_number_of_periodic_checks(sleepers, several, seed):
     """Visits happen at fixed intervals, so bounding their number also bounds how long waking may take."""
     histories = await run_histories(sleepers, several, seed)
     assert oracle.inversions(requests(sleepers)) == []

@@ -50,7 +50,7 @@ def other(receiver):
 
 
 @pytest.mark.parametrize("late", [False, pytest.param(True, marks=pytest.mark.long)], ids=["soon", "late"])
-async def test_resume_now_during_sleep_ends_a_retry_after_at_the_next_wake_request(sleepers, dsns, late):
+async def test_resume_now_command_during_sleep_ends_a_retry_after_delay_at_the_next_wake_request(sleepers, dsns, late):
     await sleepers.configure(dsns, endpoints=None)
     await sleepers.start_asleep()
     first, last = min(dsns), max(dsns)
@@ -65,7 +65,9 @@ async def test_resume_now_during_sleep_ends_a_retry_after_at_the_next_wake_reque
 
 @pytest.mark.long
 @pytest.mark.parametrize(("by", "visit_s"), [("request", NEVER_S), ("visit", 0.5)], ids=["request", "visit"])
-async def test_resume_now_releases_a_held_back_job_in_a_sleeping_database(sleepers, single, other, by, visit_s):
+async def test_resume_now_command_unblocks_a_job_delayed_by_retry_after_in_a_sleeping_database(
+    sleepers, single, other, by, visit_s
+):
     await sleepers.configure(single, other, database={"visit_s": visit_s}, endpoints=None)
     await sleepers.start_asleep()
     await refuse_for_an_hour(sleepers, SINGLE)
@@ -79,7 +81,9 @@ async def test_resume_now_releases_a_held_back_job_in_a_sleeping_database(sleepe
 
 
 @pytest.mark.long
-async def test_resume_now_does_not_end_a_retry_after_that_began_later(sleepers, several, other):
+async def test_resume_now_command_does_not_end_a_retry_after_delay_that_began_after_the_command(
+    sleepers, several, other
+):
     await sleepers.configure(several("north", "south"), other, endpoints=None)
     await sleepers.start_asleep()
     await resume_now(sleepers)

@@ -44,7 +44,7 @@ async def test_locked_database_gives_up_its_max_awake_slot_without_a_warning(sle
 
 @pytest.mark.long
 @pytest.mark.parametrize("lock", ["SELECT FROM outbox.job FOR UPDATE", "LOCK outbox.job"], ids=["row", "table"])
-async def test_database_blocked_from_recording_an_outcome_stays_awake_while_another_yields(sleepers, several, lock):
+async def test_database_that_cannot_record_an_outcome_stays_awake_and_another_sleeps_instead(sleepers, several, lock):
     await sleepers.configure(several("locked", "busy", "waiting"), database={"max_awake": 2})
     await sleepers.start_asleep()
     answer = sleepers.receiver.answer

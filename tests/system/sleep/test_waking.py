@@ -82,7 +82,7 @@ async def test_wake_request_while_the_database_is_going_to_sleep_is_not_lost(sle
         await sleepers.asleep()
 
 
-async def test_wake_request_during_a_visit_that_finds_no_work_is_not_lost(sleepers, dsns):
+async def test_wake_request_during_a_periodic_check_that_finds_no_work_is_not_lost(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start()
     name = next(iter(dsns))
@@ -94,7 +94,7 @@ async def test_wake_request_during_a_visit_that_finds_no_work_is_not_lost(sleepe
     await inserted.result().delivered()
 
 
-async def test_wake_request_opens_no_separate_visit_connection(sleepers, dsns):
+async def test_wake_request_opens_no_extra_connection_to_check_for_work(sleepers, dsns):
     await sleepers.configure(dsns)
     await sleepers.start_asleep()
     name, before = next(iter(dsns)), len(sleepers.proxy.links)

@@ -250,7 +250,7 @@ def test_jobs_arrive_after_a_truncation(outbox: "Outbox", application: psycopg.C
     outbox.nothing_waits()
 
 
-def test_nothing_waits_detects_a_pending_job_after_a_truncation(
+def test_nothing_waits_method_detects_a_pending_job_after_a_truncation(
     outbox: "Outbox", application: psycopg.Connection
 ) -> None:
     application.execute(INSERT)
@@ -294,7 +294,7 @@ def test_destination_paused_by_a_410_is_resumed_for_the_next_test(
     assert outbox.delivered("order.paid").key == "order-42"
 
 
-def test_fail_next_does_not_apply_to_a_job_inserted_before_the_test(
+def test_fail_next_method_does_not_apply_to_a_job_inserted_before_the_test(
     outbox: "Outbox", application: psycopg.Connection
 ) -> None:
     outbox.end()
@@ -347,7 +347,9 @@ def test_failure_message_explains_that_no_job_was_committed(outbox: "Outbox", ou
     outbox.nothing_waits()
 
 
-def test_dead_job_is_reported_by_nothing_waits_and_cleared_after_the_test(outbox: "Outbox", outbox_dsn: str) -> None:
+def test_dead_job_is_reported_by_the_nothing_waits_method_and_cleared_after_the_test(
+    outbox: "Outbox", outbox_dsn: str
+) -> None:
     outbox.timeout_s = 10.0
     outbox.fail_next(422, times=2)
     with psycopg.connect(outbox_dsn, autocommit=True) as connection:
@@ -361,7 +363,7 @@ def test_dead_job_is_reported_by_nothing_waits_and_cleared_after_the_test(outbox
         assert connection.execute("SELECT FROM outbox.job WHERE status = 'dead'").fetchall() == []
 
 
-def test_discarded_returns_expired_and_filtered_jobs(outbox: "Outbox", application: psycopg.Connection) -> None:
+def test_discarded_method_returns_expired_and_filtered_jobs(outbox: "Outbox", application: psycopg.Connection) -> None:
     application.execute("INSERT INTO outbox.job (topic, payload, expires_at) VALUES ('code', '{}', '2020-01-01')")
     application.execute("""INSERT INTO outbox.job (topic, payload) VALUES ('code', '{"unwanted": 1}')""")
     assert {outbox.discarded("code").discard_reason for _ in range(2)} == {"expired", "filtered"}
@@ -391,7 +393,7 @@ def test_firing_an_unknown_timer_fails_and_lists_the_scheduled_timers(
         outbox.fire("reminder", "b")
 
 
-def test_nothing_waits_returns_only_after_a_due_timer_is_delivered(
+def test_nothing_waits_method_returns_only_after_a_due_timer_is_delivered(
     outbox: "Outbox", application: psycopg.Connection
 ) -> None:
     application.cursor().executemany(TIMER, [("due", "0 s", None), ("later", "1 d", None)])

@@ -71,7 +71,7 @@ def test_ping_body_template_cannot_use_the_entity_key(refused):
     assert "a test delivery has no entity key or tenant" in line
 
 
-def test_body_template_changes_the_url_in_the_config_fingerprint(loaded):
+def test_body_template_changes_the_url_component_of_the_config_fingerprint(loaded):
     [chat] = loaded(entry("body: {a: 1}")).resolved_destinations()
     [before] = loaded(entry("method: POST")).resolved_destinations()
     assert (fingerprint_input(chat).url != chat.url, fingerprint_input(before).url) == (True, chat.url)

@@ -71,7 +71,7 @@ def test_new_content_of_a_certificate_file_is_a_change(loaded: Load, tmp_path: P
     assert digest_files(before.settings.files()) != seen
 
 
-def test_files_lists_the_config_file_secret_files_and_certificate_files(loaded: Load, tmp_path: Path) -> None:
+def test_files_method_lists_the_config_file_secret_files_and_certificate_files(loaded: Load, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     (tmp_path / "key").write_text("key")
     settings = loaded(

@@ -21,12 +21,12 @@ from tests.support.config_loading import Load, LoadErrors
 from tests.support.profiling import count_calls, cpu_us
 
 
-def test_a_minimal_destination_has_the_defaults_of_the_model(loaded: Load) -> None:
+def test_minimal_destination_config_resolves_to_the_destination_dataclass_defaults(loaded: Load) -> None:
     [destination] = loaded("destinations: {a: {url: 'https://a.example', signed: false}}").resolved_destinations()
     assert destination == model.Destination(name="a", url="https://a.example")
 
 
-def test_every_key_of_a_destination_reaches_the_model(loaded: Load, tmp_path: Any) -> None:
+def test_every_destination_setting_is_copied_to_the_destination_dataclass(loaded: Load, tmp_path: Any) -> None:
     (tmp_path / "x.pem").write_text("")
     pem = tmp_path / "x.pem"
     [destination] = loaded(f"""
@@ -122,7 +122,7 @@ def test_error_in_defaults_is_reported_once_and_not_per_destination(refused: Loa
     ]
 
 
-def test_non_inherited_keys_lists_every_destination_key_missing_from_defaults() -> None:
+def test_non_inherited_keys_constant_lists_every_destination_key_missing_from_defaults() -> None:
     assert {
         (key,) for key in DestinationSettings.model_fields.keys() - Defaults.model_fields.keys()
     } == NON_INHERITED_KEYS

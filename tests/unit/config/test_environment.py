@@ -52,7 +52,7 @@ def test_empty_variable_is_treated_as_unset(loaded: Load) -> None:
     assert loaded("log: {level: debug}", RELAY_LOG_LEVEL="").log.level == "debug"
 
 
-def test_a_variable_does_not_hide_an_invalid_section(refused: LoadErrors) -> None:
+def test_environment_variable_does_not_hide_an_invalid_section_in_the_file(refused: LoadErrors) -> None:
     assert refused("log: loud", RELAY_LOG_LEVEL="info")[0].endswith("log: is text; must be a mapping")
 
 
@@ -117,7 +117,7 @@ def test_the_settings_class_does_not_read_the_environment(monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("option", "variable", "chosen"), [(Path("a.yaml"), "b.yaml", "a"), (None, "b.yaml", "b"), (None, "", "relay")]
 )
-def test_shell_completion_finds_the_same_file_as_the_configuration(
+def test_shell_completion_and_the_config_loader_choose_the_same_config_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, option: Path | None, variable: str, chosen: str
 ) -> None:
     for name in ("a", "b", "relay"):

@@ -46,7 +46,7 @@ def test_named_database_inherits_the_shared_database_settings(loaded):
     assert databases.named_sections(settings.database, settings.databases)["north"].pool_size == 7
 
 
-def test_listed_row_overrides_only_the_address_in_base_dsn(loaded):
+def test_row_from_the_database_list_query_overrides_only_the_address_in_base_dsn(loaded):
     text = """
         databases:
           listed:
@@ -77,7 +77,7 @@ def test_listed_row_overrides_only_the_address_in_base_dsn(loaded):
         ("base_dsn: port=6432", "6433"),
     ],
 )
-def test_a_listed_port_applies_to_base_listen_dsn_only_if_no_base_has_a_port(loaded, keys, port):
+def test_port_from_the_list_query_overrides_base_listen_dsn_only_if_neither_dsn_has_a_port(loaded, keys, port):
     settings = loaded("databases: {listed: {dsn: host=control, query: q, " + keys + "}}", **SEVERAL)
     row = ListedRow("acme", {"port": "6433", "dbname": "acme"})
     [found] = databases.listed_sections(settings.database, settings.databases.listed, [row]).values()
@@ -85,7 +85,7 @@ def test_a_listed_port_applies_to_base_listen_dsn_only_if_no_base_has_a_port(loa
     assert (working["port"], listening.get("port"), listening["dbname"]) == ("6433", port, "acme")
 
 
-def test_base_dsn_does_not_inherit_the_list_connections_password(loaded):
+def test_base_dsn_does_not_inherit_the_password_of_the_connection_that_lists_databases(loaded):
     text = "databases: {listed: {dsn: host=control, password: {env: OWN}, query: SELECT 1, base_dsn: host=base}}"
     assert "password" not in listed(loaded(text, **SEVERAL), dbname="acme")
 

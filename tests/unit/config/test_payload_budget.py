@@ -72,18 +72,20 @@ def test_too_little_memory_gives_the_minimum_budget_and_a_warning(*, endpoints: 
         ({"a": "{$.a}", "b": "{$.a.b}"}, 9),
     ],
 )
-def test_body_templates_reserve_memory_for_their_copies(tmp_path: Path, body: dict[str, str], budget_mib: int) -> None:
+def test_body_templates_lower_the_payload_budget_if_memory_is_tight(
+    tmp_path: Path, body: dict[str, str], budget_mib: int
+) -> None:
     settings = loaded(tmp_path, HTTP | {"requests": {"*": {"body": body}}})
     assert planned(settings, 128).size == budget_mib * MIB
     assert planned(settings, 512).size == 256 * MIB
 
 
-def test_endpoints_and_databases_reserve_memory() -> None:
+def test_endpoints_and_additional_databases_lower_the_payload_budget() -> None:
     assert plan_payload_budget(None, memory_bytes=256 * MIB, endpoints=True).size == (156 - 32) * MIB
     assert plan_payload_budget(None, memory_bytes=256 * MIB, databases=50).size == (156 - 50) * MIB
 
 
-def test_more_destinations_than_a_lowered_budget_can_serve_cause_a_warning(tmp_path: Path) -> None:
+def test_lowered_payload_budget_warns_if_it_is_too_small_for_the_number_of_destinations(tmp_path: Path) -> None:
     assert planned(loaded(tmp_path, HTTP, 28), 128).warning is None
     assert "each of the 29 destinations can hold one job" in (planned(loaded(tmp_path, HTTP, 29), 128).warning or "")
 

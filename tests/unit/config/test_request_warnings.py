@@ -74,7 +74,7 @@ def test_comment_after_an_enum_setting_does_not_warn(loaded: Load) -> None:
     assert warnings(loaded(entry("method: PUT #replaces"))) == []
 
 
-def test_a_value_that_aliases_repeat_gets_one_warning(loaded: Load) -> None:
+def test_value_repeated_through_yaml_aliases_gets_only_one_warning(loaded: Load) -> None:
     assert len(warnings(loaded(in_body("a: &a", "  channel: #orders", "b: [*a, *a]")))) == 1
 
 

@@ -6,7 +6,7 @@ from relay.config.destinations import DestinationSettings
 from relay.config.resolve import resolve_destination
 
 
-def test_a_setting_without_a_model_field_is_not_silently_ignored():
+def test_setting_without_a_field_in_the_destination_dataclass_raises_type_error():
     class Extended(DestinationSettings):
         new_setting: int = 1
 

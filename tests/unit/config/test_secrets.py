@@ -80,7 +80,7 @@ def test_a_missing_database_secret_prevents_loading(tmp_path: Path) -> None:
         load(tmp_path / "relay.yaml", {})
 
 
-def test_an_overridden_reference_is_not_read(loaded: Load) -> None:
+def test_secret_file_is_not_read_if_an_environment_variable_overrides_its_setting(loaded: Load) -> None:
     settings = loaded("database: {dsn: {file: /nope}}", RELAY_DATABASE_DSN="postgresql:///app")
     assert settings.database.dsn.get_secret_value() == "postgresql:///app"
 
@@ -100,7 +100,7 @@ def test_secret_value_given_as_a_variable_name_is_not_shown_in_the_error(refused
     assert "hunter2" not in line
 
 
-def test_a_header_may_be_called_env(loaded: Load) -> None:
+def test_header_named_env_is_not_treated_as_a_secret_reference(loaded: Load) -> None:
     text = "destinations: {a: {url: 'https://a.example', signed: false, headers: {env: staging}}}"
     assert loaded(text).resolved_destinations()[0].headers == (("env", "staging"),)
 

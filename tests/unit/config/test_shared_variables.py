@@ -41,13 +41,13 @@ def test_variable_referenced_by_a_destination_url_does_not_set_portal_url(loaded
     ("name", "path"),
     [(name, path) for name, path in setting_variables(Settings).items() if ".".join(path) not in KEYS_BY_RELEASE[0]],
 )
-def test_referenced_variable_does_not_set_settings_added_after_the_first_release(loaded: Load, name, path):
+def test_variable_in_an_env_reference_does_not_set_settings_added_after_the_first_release(loaded: Load, name, path):
     settings = loaded(with_header(name), **{name: "mine"})
     assert header(settings) == "mine"
     assert path not in settings.origin.variables
 
 
-def test_referenced_variable_never_sets_a_future_setting():
+def test_variable_in_an_env_reference_never_sets_a_setting_added_in_the_future():
     content = {"endpoints": {}, "portal": {"name": {"env": "RELAY_PORTAL_FUTURE"}, "future": 1}}
     assert reference_only_variables(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {
         "RELAY_PORTAL_FUTURE"
@@ -60,7 +60,7 @@ def test_variable_referenced_from_another_variable_does_not_set_a_setting(loaded
     assert (header(settings), settings.resolved_portal()) == ("mine", None)
 
 
-def test_referenced_variable_also_sets_a_first_release_setting(loaded: Load):
+def test_variable_in_an_env_reference_still_sets_a_setting_from_the_first_release(loaded: Load):
     settings = loaded(with_header("RELAY_REPLICA_NAME"), RELAY_REPLICA_NAME="one")
     assert (header(settings), settings.replica.name, warnings(settings)) == ("one", "one", [])
 
@@ -74,13 +74,15 @@ def test_referenced_variable_also_sets_a_first_release_setting(loaded: Load):
         ("", "", {"RELAY_REPLICA_CONNECTION_BUDGET": "100"}),
     ],
 )
-def test_referenced_variable_sets_its_setting_if_the_config_uses_equally_new_keys(loaded: Load, more, rest, environ):
+def test_referenced_variable_sets_its_setting_if_the_config_has_keys_as_new_as_that_setting(
+    loaded: Load, more, rest, environ
+):
     settings = loaded(with_header("RELAY_DEFAULTS_MAX_AGE_S", more) + rest, RELAY_DEFAULTS_MAX_AGE_S="600", **environ)
     assert (header(settings), settings.defaults.max_age_s) == ("600", 600)
     assert warnings(settings)[0].startswith("RELAY_DEFAULTS_MAX_AGE_S sets defaults.max_age_s, and destinations.a.")
 
 
-def test_referenced_variable_does_not_set_its_setting_if_other_keys_are_older(loaded: Load):
+def test_referenced_variable_does_not_set_a_setting_that_is_newer_than_all_config_keys(loaded: Load):
     text = with_header("RELAY_DEFAULTS_MAX_AGE_S") + "replica: {idle_poll_s: 9}"
     assert loaded(text, RELAY_DEFAULTS_MAX_AGE_S="600").defaults.max_age_s is None
 
@@ -97,12 +99,12 @@ def test_list_item_may_reference_the_lists_override_variable(loaded: Load):
     assert warnings(settings) == []
 
 
-def test_variable_of_an_overridden_reference_is_not_rejected_as_unknown(loaded: Load):
+def test_variable_is_not_rejected_as_unknown_if_the_setting_that_references_it_is_overridden(loaded: Load):
     assert loaded("database: {dsn: {env: RELAY_MY_DSN}}", RELAY_MY_DSN="host=other").database.dsn
 
 
 @pytest.mark.needs("git")
-def test_keys_by_release_matches_the_recorded_settings_of_each_release():
+def test_keys_by_release_constant_matches_the_recorded_settings_of_each_release():
     known: set[str] = set()
     for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), KEYS_BY_RELEASE, strict=True):
         # The current API baseline does not record which release added a key. Commit 0185b72f has per-release lists.

@@ -8,7 +8,7 @@ SLOW = "destinations: {a: {url: 'https://a.example', signed: false, deadline_s: 
 
 
 @pytest.mark.parametrize(("grace_s", "drain_s", "settle_s"), [(10, 5, 7.5), (15, 7.5, 11.25), (30, 20, 25)])
-def test_short_grace_period_shortens_only_the_shutdown_deadlines(
+def test_short_grace_period_shortens_shutdown_deadlines_but_not_deadline_s_or_lease_s(
     loaded: Load, grace_s: float, drain_s: float, settle_s: float
 ) -> None:
     settings = loaded(f"replica: {{termination_grace_s: {grace_s}}}")

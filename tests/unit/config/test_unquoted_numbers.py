@@ -39,7 +39,7 @@ def test_a_time_of_day_in_a_yaml_1_1_query_gets_a_warning(loaded):
     assert "query.at: " in warning
 
 
-def test_the_query_of_an_otherwise_request_is_checked(loaded):
+def test_unquoted_number_in_the_query_of_an_otherwise_request_gets_a_warning(loaded):
     [warning] = warnings(loaded(entry("when: {path: $.a, eq: 1}", "otherwise: {query: {account: 01234}}")))
     assert "a.*.otherwise.query.account: " in warning
 
@@ -56,7 +56,7 @@ def test_unquoted_template_field_in_a_query_is_rejected_with_advice(loaded):
         (["query: {silent: &switch yes}", "body: {silent: *switch}"], "body.silent: "),
     ],
 )
-def test_an_alias_is_checked_as_part_of_the_setting_that_uses_it(loaded, lines, key):
+def test_warning_for_a_yaml_alias_names_the_setting_that_uses_the_alias(loaded, lines, key):
     [warning] = warnings(loaded(entry(*lines)))
     assert key in warning
 

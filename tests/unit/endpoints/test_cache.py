@@ -40,7 +40,7 @@ def test_plain_http_endpoint_is_not_loaded_if_the_policy_forbids_http(cache: End
 
 
 @pytest.mark.parametrize("changes", [{"tenant": "other"}, {"endpoint_version": FORBIDDEN_VERSION}])
-def test_job_with_another_tenant_or_the_forbidden_version_is_discarded(
+def test_job_of_another_tenant_or_marked_as_forbidden_is_discarded(
     cache: EndpointCache, changes: dict[str, object]
 ) -> None:
     cache.add([stored_endpoint()])

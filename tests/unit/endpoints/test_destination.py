@@ -15,7 +15,7 @@ NEW = "whsec_" + "REVG" * 8
 
 
 @pytest.mark.parametrize(("separator", "signing"), [(",", [NEW, SECRET]), (None, [SECRET])])
-def test_custom_signature_header_uses_both_secrets_only_if_it_has_a_separator(separator, signing) -> None:
+def test_custom_signature_header_uses_old_and_new_secrets_only_if_a_separator_is_configured(separator, signing) -> None:
     credentials = Credentials("https://acme.invalid/", (), (SigningSecret(NEW), SigningSecret(SECRET, 1.0)))
     rules = policy(signatures=[{"header": "X-Signature", "separator": separator}])
     [signature] = to_destination(stored_endpoint(), credentials, None, rules, 0.0).signatures

@@ -63,7 +63,7 @@ def test_limit_adapts_to_a_change_in_receiver_capacity_within_45_s(name, replica
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_stalling_replicas_use_at_least_80_percent_of_a_small_receivers_capacity(replicas):
+def test_replicas_with_brief_stalls_use_at_least_80_percent_of_a_small_receivers_capacity(replicas):
     assert share(SMALL["8 at once"], replicas=replicas, stall_s=0.02) >= 0.8
 
 
@@ -121,7 +121,7 @@ def test_all_slots_are_available_initially_and_after_the_learned_limit_expires()
 
 
 @pytest.mark.parametrize(("refused_here", "is_cut"), [(True, True), (False, False)])
-def test_only_the_replica_that_received_a_retry_after_lowers_its_rate(refused_here, is_cut):
+def test_only_the_replica_that_received_a_retry_after_header_lowers_its_rate(refused_here, is_cut):
     flow = FlowControl(64)
     for outcome, now_s in (("healthy", 0), ("throttled" if refused_here else "neutral", 0), ("healthy", 1)):
         flow.finish(flow.take(now_s), outcome, now_s, 0.0, 1.0)

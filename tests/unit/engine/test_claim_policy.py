@@ -101,7 +101,7 @@ def test_delay_between_empty_claims_doubles_up_to_poll_s() -> None:
     assert replica.pauses_s() == about(0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.0)
 
 
-def test_without_notify_empty_claims_stop_once_their_delay_reaches_50_ms() -> None:
+def test_without_notify_repeated_empty_claims_stop_once_their_backoff_reaches_50_ms() -> None:
     replica = Replica()
     replica.claim(found=1)
     assert replica.pauses_s() == about(0.005, 0.01, 0.02, 0.04, 0.05)
@@ -123,14 +123,14 @@ def test_no_follow_up_claim_is_scheduled_while_every_insert_sends_a_notify() -> 
     assert replica.policy.next_claim_in_s() == math.inf
 
 
-def test_follow_up_claims_continue_just_after_the_idle_flag_is_set() -> None:
+def test_follow_up_claims_continue_just_after_inserts_are_told_to_send_notify() -> None:
     replica = Replica()
     replica.flag.on_written(idle=True)
     replica.claim(found=1)
     assert [replica.policy.next_claim_in_s()] == about(0.005)
 
 
-def test_follow_up_claims_resume_as_soon_as_the_idle_flag_is_being_cleared() -> None:
+def test_follow_up_claims_resume_as_soon_as_notify_on_insert_is_being_turned_off() -> None:
     replica = idle_replica()
     replica.flag.begin_clear()
     replica.claim(found=1)
@@ -144,7 +144,7 @@ def test_poll_interval_stays_short_while_claims_find_jobs_without_a_notify() -> 
         assert [replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)] == about(0.05)
 
 
-def test_claim_that_scans_a_due_row_without_starting_it_is_repeated() -> None:
+def test_claim_is_repeated_if_it_reads_a_due_job_without_starting_the_job() -> None:
     replica = Replica()
     replica.announce()
     replica.claim(found=0, rows=1)
@@ -170,7 +170,7 @@ def test_notify_or_poll_for_an_unknown_destination_schedules_no_claim() -> None:
     assert (replica.policy.next_claim_in_s(), replica.woken) == (math.inf, {})
 
 
-def test_dormant_destination_gets_no_claim_until_a_poll_finds_a_job() -> None:
+def test_idle_destination_gets_no_claim_until_a_poll_finds_a_job() -> None:
     replica = idle_replica(SHOP, MAIL)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0)
     assert list(replica.policy.due_claims()) == []
@@ -229,7 +229,7 @@ def test_destinations_with_max_in_flight_total_get_a_separate_claim() -> None:
     assert [(names(each), each.fleet_limits) for each in claims] == [(["mail"], {}), (["shop"], {"shop": 2})]
 
 
-def test_function_calls_per_claim_iteration_do_not_grow_with_dormant_destinations() -> None:
+def test_function_calls_per_claim_iteration_do_not_grow_with_idle_destinations() -> None:
     def step_calls(number: int) -> int:
         policy = idle_replica(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
         assert (list(policy.due_claims()), policy.next_claim_in_s()) == ([], math.inf)
@@ -239,7 +239,7 @@ def test_function_calls_per_claim_iteration_do_not_grow_with_dormant_destination
 
 
 @pytest.mark.timed
-def test_cpu_time_per_claim_iteration_barely_grows_with_dormant_destinations() -> None:
+def test_cpu_time_per_claim_iteration_barely_grows_with_idle_destinations() -> None:
     def step_s(number: int) -> float:
         policy = idle_replica(*(replace(SHOP, name=f"d{n}") for n in range(number))).policy
         tries = []
@@ -324,7 +324,7 @@ def test_destination_that_exhausts_the_payload_budget_does_not_block_others() ->
     assert replica.limits == {"shop": "payload"}
 
 
-def test_first_claim_for_a_dormant_destination_is_a_fast_claim() -> None:
+def test_first_claim_for_an_idle_destination_is_a_fast_claim() -> None:
     replica = idle_replica()
     claim = replica.claim(found=1)
     assert isinstance(claim, FastClaim)
@@ -357,7 +357,7 @@ def test_fast_claim_clears_the_backlog_flag_set_while_retry_slots_were_full() ->
 # Where a claim starts to scan
 
 
-def test_no_destination_starves_its_lowest_priority_jobs() -> None:
+def test_lowest_priority_jobs_are_not_starved_when_two_destinations_alternate_claims() -> None:
     """Each destination must count its own claims, because every eighth claim favors the lower priorities.
 
     With a shared counter, one of two alternating destinations would never get the eighth claim.
@@ -389,7 +389,7 @@ def test_poll_moves_the_claim_start_position_back_while_vacuum_is_blocked() -> N
     assert start(replica.claim()) == LATE
 
 
-def test_dormant_destination_gets_a_batch_claim_with_2_s_overlap_if_vacuum_is_blocked() -> None:
+def test_claim_for_an_idle_destination_starts_2_s_before_the_last_row_if_vacuum_is_blocked() -> None:
     replica = idle_replica(free=8)
     replica.unremovable_rows = 10_000
     replica.claim(found=1)
@@ -398,7 +398,9 @@ def test_dormant_destination_gets_a_batch_claim_with_2_s_overlap_if_vacuum_is_bl
 
 
 @pytest.mark.parametrize(("unremovable_rows", "every_s"), [(50_000, 2), (450_000, 10), (10**8, 30)])
-def test_full_rescans_get_rarer_as_dead_tuples_accumulate_without_polls(unremovable_rows: int, every_s: int) -> None:
+def test_without_polls_full_index_rescans_get_rarer_as_dead_tuples_accumulate(
+    unremovable_rows: int, every_s: int
+) -> None:
     replica = Replica(unremovable_rows=unremovable_rows)
     restarts = [second for second in range(61) if start(replica.claim(found=1, took_s=1.0)) == START]
     assert restarts == list(range(0, 61, every_s))
@@ -414,14 +416,14 @@ def test_endpoint_gets_a_rescan_if_its_last_claim_skipped_dead_tuples(
     assert replica.pauses_s() == pauses_s
 
 
-def test_only_backlog_claims_skip_rows_while_the_dead_tuple_count_is_unknown() -> None:
+def test_only_claims_for_a_backlog_skip_the_index_start_if_the_dead_tuple_count_is_unknown() -> None:
     replica = Replica(unremovable_rows=None)
     replica.announce()
     assert [start(replica.claim(found)) == START for found in (8, 8, 8, 1)] == [True, True, False, False]
     assert start(replica.plan()) == START
 
 
-def test_claims_do_not_rescan_from_the_start_while_polls_use_watermarks() -> None:
+def test_claims_do_not_rescan_the_whole_index_while_polls_resume_from_a_saved_position() -> None:
     replica = Replica(unremovable_rows=10_000)
     replica.claim(found=1, took_s=60.0)
     replica.policy.on_polled([], next_due_s=math.inf, took_s=0.0, used_watermark=True)
@@ -436,7 +438,9 @@ def test_backlog_is_rescanned_from_the_start_after_1_s_without_a_poll_result() -
 
 
 @pytest.mark.parametrize(("pause_s", "after"), [(0.05, LATE), (1.0, START)])
-def test_backlog_claims_start_at_the_polled_position_only_if_they_are_frequent(pause_s: float, after: Cursor) -> None:
+def test_claims_for_a_backlog_start_where_the_poll_found_a_job_only_if_claims_are_frequent(
+    pause_s: float, after: Cursor
+) -> None:
     replica = Replica()
     replica.claim(found=8)
     replica.scout(before=LATE)
@@ -466,7 +470,9 @@ def test_polls_wake_a_destination_waiting_for_a_slot_only_once_per_minute() -> N
 
 
 @pytest.mark.parametrize(("parked", "known"), [(100, 0), (101, 101)])
-def test_polls_skip_reported_backlogs_only_if_over_100_destinations_await_a_slot(parked: int, known: int) -> None:
+def test_polls_skip_known_backlogs_only_if_over_100_destinations_are_waiting_for_a_slot(
+    parked: int, known: int
+) -> None:
     in_line = {f"shop-{number}" for number in range(parked)}
     replica = Replica([replace(SHOP, name=name) for name in in_line], free=0, in_line=in_line)
     assert (list(replica.policy.due_claims()), replica.policy.known_backlogs()) == ([], [])

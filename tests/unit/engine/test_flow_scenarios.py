@@ -39,7 +39,7 @@ def test_period_of_slow_responses_delays_first_attempts_by_at_most_10_s(name):
     assert max(each.longest_wait_s(INCIDENT_UNTIL_S + 15) for each in found) <= 5
 
 
-def test_hanging_topic_is_not_mistaken_for_overload_when_latency_nears_the_deadline():
+def test_hanging_jobs_of_one_topic_are_not_mistaken_for_overload_at_a_slow_receiver():
     found = simulate_runs(noise=NOISES["a topic hangs"], incident="slow", slow_s=11.5, jobs_per_s=2)
     assert max(each.longest_wait_s(0) for each in found) <= 10
 

@@ -9,7 +9,7 @@ def search(overlap: Lookback, now_s: float, *, force_long: bool = False) -> Look
     return reach
 
 
-def test_short_lookback_overlaps_the_last_scan_and_long_lookback_the_last_long_scan() -> None:
+def test_short_and_long_lookbacks_overlap_the_last_scan_and_the_last_long_scan_respectively() -> None:
     overlap = Lookback(long_every_s=2, now_s=100)
     assert [search(overlap, now_s).since_s for now_s in (101, 102, 103, 104)] == [99.9, 98, 101.9, 100]
 

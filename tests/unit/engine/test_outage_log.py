@@ -27,7 +27,7 @@ def events(caplog):
 
 
 @pytest.mark.parametrize(("at_s", "is_logged"), [(9, False), (10, True)])
-def test_failure_is_confirmed_only_after_10_s_without_a_delivery(at_s, is_logged):
+def test_destination_is_confirmed_as_failing_only_after_10_s_without_a_delivery(at_s, is_logged):
     assert evaluate_failures([(retry_at(at_s), 1.0)], StoredHealth(delivered_s=0.0), 300.0).is_confirmed == is_logged
 
 
@@ -49,7 +49,7 @@ def test_still_failing_log_event_counts_all_attempts_since_the_first_failure(log
 
 
 @pytest.mark.parametrize("others_deliver", [True, False])
-def test_failing_replica_is_faulty_if_peers_deliver_even_if_their_reports_lag(others_deliver):
+def test_replica_is_faulty_if_it_fails_while_other_replicas_deliver_even_with_late_reports(others_deliver):
     health = FailureDetector()
     for now_s in range(60):
         health.count_failure(now_s)

@@ -37,7 +37,7 @@ def test_poll_interval_doubles_up_to_a_maximum_while_polls_find_nothing(*, hears
     assert [poll(replica) for _ in range(9)] == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, *longest], rel=0.11)
 
 
-def test_poll_interval_is_capped_at_poll_s_while_the_idle_flag_is_cleared() -> None:
+def test_poll_interval_is_capped_at_poll_s_while_inserts_send_no_notify() -> None:
     replica = PolicyHarness()
     pauses_s = [poll(replica) for _ in range(50)]
     assert pauses_s[:7] == pytest.approx([0.05, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0], rel=0.11)

@@ -7,7 +7,7 @@ from relay.model.destination import Destination
 from relay.operator.direct_delivery import synthetic_job
 
 
-def test_prioritized_jobs_cannot_repeatedly_overtake_a_job_released_as_surplus():
+def test_prioritized_jobs_cannot_repeatedly_overtake_a_job_evicted_from_the_queue():
     queue, started = DestinationQueue(Destination("mail", "http://127.0.0.1:9/", max_in_flight=1)), []
     for _ in range(2):
         queue.put(synthetic_job("mail", "t", "{}", "busy"))

@@ -23,7 +23,7 @@ def baseline_results():
 
 
 @pytest.mark.parametrize("troubles", [100, pytest.param(600, marks=pytest.mark.long)])
-def test_fewer_recoveries_are_late_than_in_1_11_2_with_at_most_50_percent_more_requests(troubles):
+def test_fewer_recoveries_are_late_than_in_v1_11_2_with_at_most_50_percent_more_requests(troubles):
     own, earlier = [run_seed(seed) for seed in range(troubles)], baseline_results()[:troubles]
 
     assert sum(each.is_late for each in own) <= 0.6 * sum(each.is_late for each in earlier)
@@ -33,7 +33,7 @@ def test_fewer_recoveries_are_late_than_in_1_11_2_with_at_most_50_percent_more_r
 
 @pytest.mark.long
 @pytest.mark.parametrize(("replicas", "requests_of_1_11_2"), [(1, 6_470), (3, 7_516)])
-def test_poison_jobs_at_a_flaky_receiver_get_at_most_1_5_times_the_requests_of_1_11_2(replicas, requests_of_1_11_2):
+def test_poison_jobs_at_a_flaky_receiver_get_at_most_1_5_times_the_requests_of_v1_11_2(replicas, requests_of_1_11_2):
     trouble = FailureScenario(burst(0, 1_000, is_bad=True) + steady(1, 3_600), bad=Reply(422), flaky=0.3)
     requests_s = simulate_recovery(trouble, 3_600, replicas=replicas).requests_s[:1_000]
     assert sum(map(len, requests_s)) <= 1.5 * requests_of_1_11_2

@@ -42,7 +42,7 @@ def resumes_within(bound_s, trouble, replicas):
 
 @pytest.mark.parametrize("reply", REPLIES, ids=str)
 @pytest.mark.parametrize("length_s", [150, 600, 2_400])
-def test_all_jobs_are_delivered_soon_after_a_full_outage_or_a_three_job_failure(reply, length_s):
+def test_all_jobs_are_delivered_soon_after_an_outage_or_a_failure_of_only_three_jobs_ends(reply, length_s):
     """A hanging receiver adds the 15 s deadline to the time limit.
 
     The three-job failure is skipped for responses with Retry-After, which would suspend the other jobs too.
@@ -80,7 +80,7 @@ def test_delivery_resumes_within_90_s_after_an_outage_of_up_to_10_minutes(down):
 
 
 @pytest.mark.parametrize("down", DOWN, ids=str)
-def test_single_job_is_retried_within_90_s_of_a_short_outage_or_360_s_of_a_long_one(down):
+def test_single_job_is_retried_within_90_s_after_a_short_outage_or_360_s_after_a_long_one(down):
     for replicas in FLEETS:
         [tries_s] = simulate_recovery(
             FailureScenario(burst(0), down, ((0, math.inf),)), 6 * 3_600, replicas=replicas

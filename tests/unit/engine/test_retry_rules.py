@@ -41,7 +41,7 @@ def test_early_try_delay_is_capped_at_5_min_in_an_outage_except_for_job_specific
     assert early_in_s(early_try(9_000), status) == (3_000 if status in {400, 409, 422} else 300)
 
 
-def test_early_try_is_scheduled_only_before_the_planned_attempt():
+def test_early_try_is_scheduled_only_before_the_next_regular_retry():
     assert [early_in_s(early_try(90, planned_in_s=each), 500) for each in (30, 31)] == [None, 30]
 
 
@@ -59,7 +59,7 @@ def test_retry_budget_allows_30_early_tries_per_minute_after_a_burst(status, at_
     assert sum(each is not None for each in tries) == at_first + 30 * 10
 
 
-def test_no_early_try_is_scheduled_if_its_retry_after_could_delay_the_planned_attempt():
+def test_no_early_try_is_scheduled_if_a_retry_after_header_could_delay_the_regular_retry():
     tries = [early_in_s(early_try(90, planned_in_s=each), 503, retry_after_s=100) for each in (200, 201)]
     assert tries == [None, 100]
 
@@ -74,7 +74,9 @@ def test_all_endpoints_share_an_additional_budget_of_300_early_tries():
 @pytest.mark.parametrize(
     ("retry_after_s", "delivered_s", "tries"), [(1, -1.0, 3), (4, -1.0, 0), (1, -60.0, 0), (4, NEVER, 30)]
 )
-def test_retry_after_costs_extra_retry_budget_if_other_jobs_are_being_delivered(retry_after_s, delivered_s, tries):
+def test_retry_after_header_costs_extra_retry_budget_if_other_jobs_are_being_delivered(
+    retry_after_s, delivered_s, tries
+):
     how = {"budgets": [new_retry_budget()], "delivered_s": delivered_s, "retry_after_s": retry_after_s}
     assert sum(early_in_s(early_try(90), 429, **how) is not None for _ in range(40)) == tries
 
@@ -83,7 +85,9 @@ def test_retry_after_costs_extra_retry_budget_if_other_jobs_are_being_delivered(
     ("probe", "retry_after_s", "signal"),
     [(False, None, "neutral"), (True, None, "unavailable"), (False, 5, "unavailable")],
 )
-def test_failed_early_try_affects_flow_control_only_as_a_probe_or_with_retry_after(probe, retry_after_s, signal):
+def test_failed_early_try_affects_flow_control_only_as_a_probe_or_with_a_retry_after_header(
+    probe, retry_after_s, signal
+):
     assert attempt(early_try(90, probe=probe), 503, retry_after_s=retry_after_s).signal == signal
 
 
@@ -107,7 +111,7 @@ def after_one_page(*, is_full=False):
 
 
 @pytest.mark.parametrize(("failing_s", "next_s"), [(200, 15), (201, NEVER)])
-def test_next_recovery_scan_waits_15_s_unless_the_maximum_age_more_than_doubles(failing_s, next_s):
+def test_next_recovery_scan_waits_15_s_unless_it_covers_failures_more_than_twice_as_old(failing_s, next_s):
     recovery = after_one_page()
     assert recovery.next_page_s == math.inf
     recovery.on_recovered("unavailable", failing_s)

@@ -35,21 +35,21 @@ def report_polled_row(search: RangeSearch, before: Cursor) -> None:
     search.on_polled(FirstDue("shop", 1, retries=False, before=before), 0.0)
 
 
-def test_claim_reads_one_row_per_free_slot_from_each_range() -> None:
+def test_claim_reads_one_row_per_free_slot_from_each_index_range() -> None:
     ranges = RangeSearch().next_ranges("shop", CAPACITY, 1 << 20, skip_dead_tuples=False)
     assert [(each.priority, each.retries, each.batch_size) for each in ranges] == [
         (priority, retries, 4 if retries else 8) for priority in range(4) for retries in (False, True)
     ]
 
 
-def test_default_range_only_restricts_only_the_first_claim_to_a_single_range() -> None:
+def test_default_range_only_flag_restricts_just_the_first_claim_to_one_index_range() -> None:
     search = RangeSearch()
     search.default_range_only = True
     first, second = (search.next_ranges("ep.1", CAPACITY, 1 << 20, skip_dead_tuples=False) for _ in range(2))
     assert ([(each.priority, each.retries) for each in first], len(second)) == ([(1, False)], 8)
 
 
-def test_retry_ranges_are_not_scanned_without_free_retry_slots() -> None:
+def test_index_ranges_of_retries_are_not_scanned_without_free_retry_slots() -> None:
     assert not any(
         each.retries for each in RangeSearch().next_ranges("shop", Capacity(8, 0), 1 << 20, skip_dead_tuples=False)
     )
@@ -72,11 +72,11 @@ def start_positions(*, claims: int, every_s: float) -> list[Cursor]:
     return starts
 
 
-def test_frequent_claims_skipping_dead_tuples_overlap_by_2_s_four_times_per_second() -> None:
+def test_frequent_claims_that_skip_dead_tuples_rescan_the_last_2_s_four_times_per_second() -> None:
     assert start_positions(claims=64, every_s=1 / 64) == [*[SHORTLY_BEFORE] * 15, LONG_BEFORE] * 4
 
 
-def test_infrequent_claims_skipping_dead_tuples_always_overlap_by_2_s() -> None:
+def test_infrequent_claims_that_skip_dead_tuples_always_rescan_the_last_2_s() -> None:
     assert start_positions(claims=3, every_s=1.0) == [LONG_BEFORE] * 3
 
 
@@ -93,7 +93,7 @@ def test_unfinished_scan_continues_with_twice_the_batch_size() -> None:
     assert next_range(search, 1).batch_size == 8
 
 
-def test_unfinished_scan_includes_the_other_ranges_in_every_eighth_claim() -> None:
+def test_unfinished_scan_includes_the_other_index_ranges_in_every_eighth_claim() -> None:
     search, ranges = RangeSearch(), []
     for _ in range(16):
         record(search, MAX_BATCH_SIZE, full=False)
@@ -106,7 +106,7 @@ def test_scan_ends_when_no_slot_is_free_or_no_row_is_left(*, full: bool) -> None
     assert not record(RangeSearch(), 8 if full else 7, full=full)
 
 
-def test_position_polled_during_a_claim_is_kept_for_the_next_claim() -> None:
+def test_index_position_that_a_poll_finds_during_a_claim_is_kept_for_the_next_claim() -> None:
     search = RangeSearch()
     record(search, 8)
     late = Cursor(NOW - timedelta(minutes=1), 3)
@@ -127,7 +127,7 @@ def test_rescan_from_the_start_waits_for_an_unfinished_scan_to_end() -> None:
     assert next_range(search, 1).after == START
 
 
-def test_start_position_does_not_advance_while_a_higher_priority_takes_all_slots() -> None:
+def test_scan_start_position_does_not_advance_while_a_higher_priority_takes_all_slots() -> None:
     search = RangeSearch()
     report_polled_row(search, LONG_BEFORE)
     for _ in range(8):
@@ -137,27 +137,27 @@ def test_start_position_does_not_advance_while_a_higher_priority_takes_all_slots
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
-def test_polled_row_that_the_next_claim_covers_does_not_move_the_start_position() -> None:
+def test_poll_does_not_move_the_scan_start_for_a_row_that_the_next_claim_reads_anyway() -> None:
     search = RangeSearch()
     record(search, 4, full=False)
     report_polled_row(search, Cursor(NOW, 3))
     assert next_range(search, 1).after == SHORTLY_BEFORE
 
 
-def test_backlog_claims_skipping_dead_tuples_start_no_earlier_than_the_polled_row() -> None:
+def test_backlog_claims_that_skip_dead_tuples_start_at_the_row_found_by_the_last_poll() -> None:
     search = RangeSearch()
     record(search, 8)
     report_polled_row(search, Cursor(NOW, 3))
     assert [next_range(search, 1).after for _ in range(2)] == [Cursor(NOW, 3)] * 2
 
 
-def test_first_claim_skipping_dead_tuples_starts_at_the_polled_row() -> None:
+def test_first_claim_that_skips_dead_tuples_starts_at_the_row_found_by_the_last_poll() -> None:
     search = RangeSearch()
     report_polled_row(search, Cursor(NOW, 3))
     assert next_range(search, 1).after == Cursor(NOW, 3)
 
 
-def test_overlap_before_the_earliest_timestamp_falls_back_to_the_range_start() -> None:
+def test_scan_starts_at_the_range_start_if_its_overlap_would_precede_the_minimum_timestamp() -> None:
     search = RangeSearch()
     record(search, 8, at=EARLIEST)
     assert next_range(search, 1).after == START
@@ -171,7 +171,7 @@ def with_backlog() -> RangeSearch:
     return search
 
 
-def test_backlog_claims_start_at_the_polled_row() -> None:
+def test_claims_for_a_backlog_start_at_the_row_found_by_the_last_poll() -> None:
     search = with_backlog()
     for _ in range(3):
         assert next_range(search, 1, skips_dead=False).after == Cursor(NOW, 3)
@@ -193,7 +193,7 @@ def test_poll_that_finds_an_earlier_row_moves_the_backlog_start_position_back() 
     assert next_range(search, 1, skips_dead=False).after == SHORTLY_BEFORE
 
 
-def test_range_without_a_backlog_is_scanned_from_the_start() -> None:
+def test_index_range_without_a_backlog_is_scanned_from_the_start() -> None:
     search = with_backlog()
     record(search, 7)
     report_polled_row(search, Cursor(NOW, 5))

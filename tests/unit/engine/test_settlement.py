@@ -90,7 +90,7 @@ def test_dead_job_blocks_its_lane_only_with_on_dead_block(
         ("relay.ping", ErrorClass.PATH, True),
     ],
 )
-def test_only_an_unbuildable_relay_event_ignores_on_dead_block(
+def test_only_a_relay_event_whose_request_cannot_be_built_ignores_on_dead_block(
     topic: str, error_class: ErrorClass, *, blocks: bool
 ) -> None:
     settled = settle(replace(JOB, topic=topic, entity_key="shop", attempts=12), RequestError(error_class, "why"))
@@ -98,7 +98,7 @@ def test_only_an_unbuildable_relay_event_ignores_on_dead_block(
 
 
 @pytest.mark.parametrize("job", [replace(JOB, extra=True), EARLY_TRY], ids=["extra attempt", "early try"])
-def test_unbuildable_relay_event_is_dead_even_on_an_uncounted_attempt(job: Job) -> None:
+def test_relay_event_whose_request_cannot_be_built_is_dead_even_on_an_uncounted_attempt(job: Job) -> None:
     unbuildable = RequestError(ErrorClass.BODY, "why")
     assert settle(job, unbuildable).status == "pending"
     assert settle(replace(job, topic="relay.job.delayed"), unbuildable).status == "dead"

@@ -9,7 +9,7 @@ from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD, SLOTS_PER_ROUND
 from relay.model.destination import Destination
 
 
-async def test_next_round_of_slots_in_a_mass_failure_starts_even_if_no_request_finishes() -> None:
+async def test_more_slots_are_granted_during_a_mass_failure_even_if_no_request_finishes() -> None:
     slots, admitted = SharedSlots(FairSlots(1_000)), asyncio.Queue[str]()
     slots.on_admitted[""] = admitted.put_nowait
     queues = [DestinationQueue(Destination(f"d{n}", "http://127.0.0.1/")) for n in range(MASS_FAILURE_THRESHOLD + 1)]

@@ -83,7 +83,9 @@ class Replica(PolicyHarness):
 @given(st.sets(st.sampled_from(RANGES)), st.sampled_from(RANGES), around(1, 8, 24))
 @example({(0, False), (3, False)}, USUAL, 0)
 @example(set(RANGES), (3, True), 0)
-def test_every_priority_and_retry_range_is_served_within_64_claims(backlogs: set[Key], key: Key, before: int) -> None:
+def test_first_attempts_and_retries_of_every_priority_are_served_within_64_claims(
+    backlogs: set[Key], key: Key, before: int
+) -> None:
     replica = Replica(["shop"])
     replica.due["shop"] = dict.fromkeys(backlogs - {key}, math.inf)
     for _ in range(before):
@@ -114,7 +116,7 @@ def test_destination_waits_at_most_one_claim_per_25_busy_destinations(busy: int,
             replica.claim()
 
 
-def test_newly_woken_destination_is_in_the_next_claim_despite_200_later_backlog_wakes() -> None:
+def test_newly_woken_destination_is_in_the_next_claim_even_if_200_busy_ones_wake_after_it() -> None:
     replica = Replica([*named("busy", 200), "quiet"])
     replica.announce()
     replica.due |= {name: {USUAL: math.inf} for name in named("busy", 200)}
@@ -127,7 +129,7 @@ def test_newly_woken_destination_is_in_the_next_claim_despite_200_later_backlog_
     assert "quiet" in claim.payload_shares
 
 
-def test_only_destination_with_a_backlog_is_in_every_claim_despite_1000_idle_ones() -> None:
+def test_sole_destination_with_a_backlog_is_in_every_claim_despite_1000_idle_ones() -> None:
     replica = Replica(["busy", *named("idle", 1_000)])
     replica.due["busy"][USUAL] = math.inf
     for _ in range(8):
@@ -138,7 +140,7 @@ def test_only_destination_with_a_backlog_is_in_every_claim_despite_1000_idle_one
 @settings(max_examples=25)
 @given(busy=around(20, 100, 200, 500), ahead=around(1, 25, 100), walked=st.booleans(), congested=st.booleans())
 @example(busy=500, ahead=60, walked=False, congested=False)
-def test_endpoint_waits_at_most_one_load_batch_per_25_endpoints_ahead_of_it(
+def test_endpoint_is_loaded_within_one_batch_per_25_endpoints_ahead_of_it(
     busy: int, ahead: int, *, walked: bool, congested: bool
 ) -> None:
     """A batch is loaded after every fourth claim. While handshakes are queued, a batch of 20 follows each claim."""
@@ -167,7 +169,9 @@ def test_endpoint_waits_at_most_one_load_batch_per_25_endpoints_ahead_of_it(
 
 @settings(max_examples=15)
 @given(around(200, 256, 1_024), st.integers(1, 4), SEEDS)
-def test_cache_pins_rotate_so_that_every_endpoint_is_eventually_served(endpoints: int, longest: int, seed: int) -> None:
+def test_endpoints_take_turns_staying_cached_so_that_each_is_eventually_served(
+    endpoints: int, longest: int, seed: int
+) -> None:
     """The cache keeps only pinned endpoints, and each must stay cached for up to `longest` scans to be served.
 
     The names are shuffled because the database may sort them differently from Python.
@@ -187,7 +191,7 @@ def test_cache_pins_rotate_so_that_every_endpoint_is_eventually_served(endpoints
     assert served == set(names), "an endpoint is always dropped"
 
 
-def test_has_served_all_ranges_only_after_each_nonempty_range_started_a_job() -> None:
+def test_has_served_all_ranges_is_true_only_once_each_nonempty_index_range_started_a_job() -> None:
     replica = Replica(["shop"])
     replica.due["shop"] = dict.fromkeys([(0, False), USUAL, (3, True)], math.inf)
     for _ in range(64):
@@ -256,7 +260,7 @@ def test_databases_with_backlogs_claim_in_strict_round_robin_order(databases: in
 @settings(max_examples=30)
 @given(slots=around(2, 64), ahead=around(1, 48, 64, 100), retries=st.booleans())
 @example(slots=64, ahead=100, retries=True)
-def test_waitlisted_database_is_woken_after_each_database_ahead_is_woken_once(
+def test_waiting_database_is_woken_after_each_database_ahead_of_it_is_woken_once(
     slots: int, ahead: int, *, retries: bool
 ) -> None:
     waitlist, called = Waitlist(FlowControl(slots)), deque[str]()
@@ -272,7 +276,7 @@ def test_waitlisted_database_is_woken_after_each_database_ahead_is_woken_once(
 
 @settings(max_examples=30)
 @given(around(2, 16), around(20, 50), SEEDS)
-def test_database_gets_a_permit_within_two_rounds_of_its_queue(size: int, databases: int, seed: int) -> None:
+def test_database_is_allowed_to_wake_within_two_rounds_of_its_wait_queue(size: int, databases: int, seed: int) -> None:
     """One permit is released per second, and each of the three queues gets at least every fourth permit."""
     rng, holders = random.Random(seed), deque[str]()
     permits = Permits(size, holders.append, rng.shuffle)

@@ -24,12 +24,12 @@ def results_after(*outcomes):
 
 
 @pytest.mark.parametrize(("earlier", "is_free"), [(429, True), (503, False), (500, False)])
-def test_429_is_uncounted_only_if_another_job_was_delivered_after_a_429(earlier, is_free):
+def test_429_uses_no_attempt_only_if_another_throttled_job_was_later_delivered(earlier, is_free):
     observed = results_after((1, 1, 429, None), (2, 1, earlier, None), (2, 2, 204, None))
     assert attempt(job(attempts=2), 429, observed=observed).settlement.throttled is is_free
 
 
-def test_429_with_retry_after_is_uncounted_only_after_a_delivery_since_the_jobs_last_429():
+def test_429_with_retry_after_uses_no_attempt_only_after_a_delivery_since_the_jobs_last_429():
     own, proof = (1, 1, 429, 30), [(2, 1, 429, 30), (2, 2, 204, None)]
     ended = [
         attempt(job(attempts=2), 429, retry_after_s=30, observed=results_after(*e))
@@ -39,7 +39,7 @@ def test_429_with_retry_after_is_uncounted_only_after_a_delivery_since_the_jobs_
 
 
 @pytest.mark.parametrize("is_between", [True, False])
-def test_httpx_auth_failure_counts_only_if_another_job_succeeded_since_the_last_one(is_between):
+def test_httpx_auth_failure_uses_an_attempt_only_if_another_job_succeeded_between_failures(is_between):
     outcomes = [(1, 1, "token", None), (2, 1, 204, None)]
     observed = results_after(*(outcomes if is_between else reversed(outcomes)))
     ended = attempt(job(), "token", replace(SHOP, auth=HttpxAuth()), observed=observed)
@@ -50,7 +50,7 @@ def test_httpx_auth_failure_counts_only_if_another_job_succeeded_since_the_last_
 
 
 @pytest.mark.parametrize("status", [429, 503])
-def test_throttling_by_a_busy_receiver_is_uncounted_and_uses_the_initial_delay(status):
+def test_throttling_by_a_busy_receiver_uses_no_attempt_and_gets_the_initial_retry_delay(status):
     settlement = attempt(job(attempts=12, uncharged=24), status, observed=FULL).settlement
     assert (settlement.status, settlement.counts_as_attempt, settlement.delay_s) == ("pending", False, 5.0)
 

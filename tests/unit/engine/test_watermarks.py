@@ -19,7 +19,7 @@ def test_scan_resumes_from_the_start_position_of_a_transaction_that_has_ended() 
     assert resume_position(MARK, TransactionSnapshot(101.0, "one", {"old": False})) is None
 
 
-def test_watermark_is_invalid_after_an_era_change_expiry_or_a_backward_clock_step() -> None:
+def test_watermark_is_invalid_if_its_epoch_changes_or_it_expires_or_the_clock_steps_back() -> None:
     cases = [
         TransactionSnapshot(101.0, "two", BOTH),
         TransactionSnapshot(101.0, None, BOTH),

@@ -23,7 +23,7 @@ def attempt(answer, tally):
         new_deliverer(send, counters=tally).deliver(JOB, SHOP).send(None)
 
 
-def test_web_page_detection_adds_two_function_calls_to_a_plain_success():
+def test_html_detection_adds_two_function_calls_to_a_successful_non_html_response():
     tally = Counters(["shop"])
     assert count_calls(lambda: attempt(PLAIN, tally)) - count_calls(lambda: attempt(PLAIN, None)) == 2
 
@@ -32,21 +32,21 @@ def test_web_page_detection_adds_two_function_calls_to_a_plain_success():
     "answer",
     [Response(404, {}, b"<html>"), Response(404, {}, b""), Response(202, {"x-amzn-waf-action": "challenge"}, b"")],
 )
-def test_only_delivered_2xx_responses_count_as_plain_successes_or_web_pages(answer):
+def test_only_delivered_2xx_responses_are_counted_as_html_or_non_html_successes(answer):
     tally = Counters(["shop"])
     attempt(answer, tally)
     counts = tally.by_destination["shop"]
     assert (counts.web_pages, counts.last_plain_success_s < 0) == (0, True)
 
 
-def test_late_plain_response_to_an_earlier_request_does_not_supersede_a_web_page():
+def test_late_non_html_response_to_an_earlier_request_does_not_supersede_an_html_response():
     tally = Counters(["shop"])
     record_success(tally, JOB, PAGE, 2.0)
     record_success(tally, JOB, PLAIN, 1.0)
     assert tally.by_destination["shop"].last_web_page_s > tally.by_destination["shop"].last_plain_success_s
 
 
-def test_receiver_that_alternates_web_pages_and_plain_responses_is_logged_once(caplog):
+def test_receiver_that_alternates_html_and_non_html_responses_is_logged_once(caplog):
     tally = Counters(["shop"])
     for number in range(10):
         record_success(tally, JOB, PAGE if number % 2 else PLAIN, number)

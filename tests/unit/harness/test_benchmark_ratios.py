@@ -38,5 +38,5 @@ def test_a_regression_in_postgresql_alone_raises_the_cpu_ratio():
 
 
 @pytest.mark.parametrize(("case", "limit"), [("ordered", 6_400), ("unordered", 6_400), ("busy", 100)])
-def test_the_theoretical_limit_allows_one_request_per_entity(case, limit):
+def test_theoretical_throughput_limit_assumes_one_concurrent_request_per_entity(case, limit):
     assert CASES[case].limit_per_s == limit

@@ -18,12 +18,12 @@ def broken_by(imported: str) -> list[str]:
 
 
 @pytest.mark.parametrize("imported", ["tests.unit.test_b", "tests.unit.conftest", "tests.conftest"])
-def test_importing_a_test_file_or_conftest_breaks_the_contract(imported: str) -> None:
+def test_importing_a_test_file_or_conftest_violates_the_import_rule(imported: str) -> None:
     assert broken_by(imported) == [f"tests.unit.test_a -> {imported}"]
 
 
 @pytest.mark.parametrize("imported", ["tests.unit.helper", "relay.test_event"])
-def test_an_import_of_a_plain_module_keeps_the_contract(imported: str) -> None:
+def test_importing_a_helper_module_does_not_violate_the_import_rule(imported: str) -> None:
     assert broken_by(imported) == []
 
 

@@ -27,7 +27,7 @@ def test_never_accepted_job_is_lost_and_a_retry_is_not_a_duplicate():
     assert oracle.duplicates(requests) == []
 
 
-def test_a_duplicate_after_a_later_job_is_an_inversion():
+def test_duplicate_that_arrives_after_a_later_job_is_an_ordering_violation():
     assert oracle.find_violations(in_turn(1, 2, 1)) == ["job 1 of a arrived after a later one"]
 
 

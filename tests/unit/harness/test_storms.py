@@ -11,7 +11,7 @@ from tests.support.tls import key_shares
 FINE = StormResult(50, 5, 300, 2.5, 40, oldest_beat_s=5, shortest_lease_s=45, memory_mib=90, lost=0, failed=0)
 
 
-def test_storm_summary_uses_the_median_latency_but_keeps_any_lost_job() -> None:
+def test_handshake_storm_summary_uses_the_median_latency_but_reports_any_lost_job() -> None:
     storm = summarize([replace(FINE, lost=1), replace(FINE, p99_ms=900), replace(FINE, p99_ms=800)])
     assert (storm.p99_ms, storm.lost) == (800, 1)
 

@@ -214,7 +214,7 @@ async def test_health_check_reports_an_overloaded_proxy_as_a_partial_outage(limi
     assert ("raise the proxy's request and tunnel limits" in fault.remedy, fault.is_total_outage) == (True, False)
 
 
-async def test_407_without_an_authentication_challenge_is_blamed_on_the_test_url():
+async def test_407_without_an_auth_challenge_is_attributed_to_the_health_check_url():
     async with proxied_route() as route:
         route.proxy.for_host["127.0.0.1"] = "forbids"
         fault = await route.sender.test()
@@ -250,7 +250,7 @@ async def test_concurrent_failures_share_proxy_health_checks():
 
 
 @pytest.mark.linux
-async def test_healthy_hosts_still_get_requests_while_only_the_test_url_is_down():
+async def test_healthy_hosts_still_get_requests_while_only_the_health_check_url_is_down():
     async with proxied_route() as route, Receiver(host="127.0.0.2") as host:
         route.proxy.for_host["127.0.0.1"] = 503
         with pytest.raises(ProxyDownError):

@@ -194,7 +194,7 @@ async def test_connect_timeout_still_applies_after_a_wait_for_handshake_admissio
     assert result == RequestError(ErrorClass.CONNECT, "timed out after 0.1 s while connecting (DNS, TCP, TLS)")
 
 
-async def test_reset_during_a_locally_delayed_handshake_raises_a_shortage_error(
+async def test_reset_during_a_handshake_that_the_replica_delayed_is_reported_as_a_cpu_shortage(
     sender: Sender, site: TlsReceiver
 ) -> None:
     async def give_up(connection: Connection) -> None:
@@ -259,7 +259,7 @@ async def test_job_is_released_before_its_handshake_wait_would_outlast_its_lease
     assert site.receiver.connections == []
 
 
-async def test_handshake_wait_is_excluded_from_the_attempt_duration_and_sets_linger_s(
+async def test_handshake_wait_is_excluded_from_the_attempt_duration_and_lets_settlements_batch(
     slow, site: TlsReceiver, skip_time
 ):
     async with await slow(WAIT_S) as sender:
@@ -283,7 +283,7 @@ async def test_stopping_the_handshake_queue_fails_queued_and_new_requests_as_uns
         assert sender.handshakes.waiting == 0
 
 
-async def test_request_over_the_maximum_cpu_wait_is_not_sent_after_the_handshake(
+async def test_request_that_waited_too_long_for_cpu_time_is_not_sent_after_its_handshake(
     sender: Sender, site: TlsReceiver
 ) -> None:
     wait, site.handler = CpuWait(site.destination()), Connection.until_lost

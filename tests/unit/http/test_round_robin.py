@@ -16,7 +16,7 @@ def queue_of(*places: str) -> RoundRobinQueue[str]:
     return line
 
 
-def test_owners_alternate_regardless_of_how_many_entries_each_has_queued() -> None:
+def test_tenants_alternate_regardless_of_how_many_handshakes_each_has_queued() -> None:
     line = queue_of(*(f"a{n}" for n in range(500)), *(f"b{n}" for n in range(100)))
     served = [line.pop() for _ in range(100)]
     assert [each[0] for each in served[-6:]] in (list("ababab"), list("bababa"))
@@ -35,7 +35,7 @@ def test_newer_jobs_overtake_a_large_fan_out_for_a_limited_number_of_turns() -> 
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_new_owners_at_most_double_the_wait_of_owners_already_queued(seed: int) -> None:
+def test_new_tenants_at_most_double_the_wait_of_tenants_already_queued(seed: int) -> None:
     rng, line, served = random.Random(seed), queue_of(*"abcdefgh"), set()
     for turn in range(16):
         for number in range(rng.randrange(4)):
@@ -72,13 +72,13 @@ def admitted_in_ten_seconds(pace: HandshakeRateLimiter, steps_waiting: int) -> i
     ("cost_s", "steps_waiting", "admitted"),
     [(0.001, 0, 10_000), (0.005, 0, 2_000), (0.005, 4, 1_000), (0.005, 5_000, 250), (60.0, 0, 200)],
 )
-def test_admission_rate_falls_with_handshake_cost_and_the_number_of_queued_steps(
+def test_handshake_admission_rate_falls_as_handshake_cost_or_queued_work_rises(
     cost_s: float, steps_waiting: int, admitted: int
 ) -> None:
     assert admitted_in_ten_seconds(limiter_with_cost(cost_s), steps_waiting) == pytest.approx(admitted, abs=2)
 
 
-def test_handshake_quota_per_iteration_grows_with_the_time_spent_on_other_work() -> None:
+def test_handshakes_per_event_loop_iteration_grow_with_the_time_spent_on_other_work() -> None:
     assert [limiter_with_cost(0.001).iteration_quota(others_s) for others_s in (0.0, 0.003, 0.009, 60.0)] == [
         1,
         1,
@@ -87,7 +87,7 @@ def test_handshake_quota_per_iteration_grows_with_the_time_spent_on_other_work()
     ]
 
 
-def test_queued_owner_gets_the_priority_turn_when_it_adds_the_newest_job() -> None:
+def test_queued_tenant_moves_ahead_when_it_adds_the_newest_job() -> None:
     line = queue_of("a1", "b1", "c1", "d1")
     line.add("c", "c2", due_s=1.0)
     assert [line.pop(), line.pop()] == ["a1", "c1"]

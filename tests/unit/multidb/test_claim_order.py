@@ -10,7 +10,7 @@ def lined_up(*databases):
     return order
 
 
-def test_databases_get_turns_in_round_robin_order():
+def test_databases_take_turns_to_claim_jobs_in_round_robin_order():
     order, turns = lined_up("a", "b", "c"), []
     for _ in range(7):
         turns.append(order.next_turn(0.0))
@@ -18,18 +18,18 @@ def test_databases_get_turns_in_round_robin_order():
     assert turns == list("abcabca")
 
 
-def test_no_database_gets_a_turn_while_another_turn_is_in_progress():
+def test_no_database_may_claim_during_another_databases_turn():
     order = lined_up("a", "b")
     assert [order.next_turn(0.0), order.next_turn(0.09)] == ["a", None]
 
 
-def test_database_is_removed_from_the_queue_when_its_turn_times_out():
+def test_database_is_removed_from_the_queue_when_its_turn_to_claim_times_out():
     order = lined_up("silent", "b")
     assert [order.next_turn(0.0), order.next_turn(0.1)] == ["silent", "b"]
     assert "silent" not in order
 
 
-def test_database_that_finishes_after_its_timeout_does_not_end_the_next_turn():
+def test_database_that_finishes_after_its_timeout_does_not_end_the_next_databases_turn():
     order = lined_up("slow", "b")
     order.next_turn(0.0)
     order.next_turn(0.1)
@@ -43,7 +43,7 @@ def test_database_that_is_put_back_stays_first_in_the_queue():
     assert order.next_turn(0.0) == "a"
 
 
-def test_joining_twice_does_not_change_a_databases_position():
+def test_joining_the_queue_twice_does_not_change_a_databases_position():
     assert lined_up("a", "b", "a").next_turn(0.0) == "a"
 
 

@@ -16,7 +16,7 @@ def test_first_listed_name_is_used_regardless_of_which_name_connects_first():
     assert [identities.duplicate_of(name) for name in ("first", "second", "third")] == [None, None, "first"]
 
 
-def test_later_name_in_use_blocks_the_first_listed_name_until_it_is_released():
+def test_first_listed_name_of_a_database_is_unused_until_its_other_name_is_released():
     identities = recorded(second="1 7")
     identities.acquire("second")
     identities.record("first", "1 7")

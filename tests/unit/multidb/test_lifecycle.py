@@ -235,7 +235,7 @@ def test_job_for_a_healthy_receiver_does_not_wait_behind_blocked_databases(seed,
 
 @pytest.mark.parametrize("trouble", ["breaker", "retry-after"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_receiver_outage_wakes_only_one_database_per_probe(seed, trouble):
+def test_receiver_outage_wakes_only_one_database_per_probe_request(seed, trouble):
     world = World(seed, trouble)
     for database in world.databases.values():
         world.insert(database, world.troubled)
@@ -251,7 +251,7 @@ def test_receiver_outage_wakes_only_one_database_per_probe(seed, trouble):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_stop_ends_every_database_and_flags_those_with_unfinished_jobs(seed):
+def test_shutdown_stops_every_database_and_flags_those_with_unfinished_jobs(seed):
     world = World(seed, "breaker")
     for database in world.databases.values():
         world.insert(database, world.rng.choice(world.receivers))

@@ -25,7 +25,7 @@ class PermitQueue:
         return "".join(self.admitted[-count:])
 
 
-def test_permits_alternate_between_wake_requests_and_databases_with_due_jobs():
+def test_databases_with_wake_requests_and_databases_with_due_jobs_are_admitted_alternately():
     line = PermitQueue()
     line.join("abc")
     line.join("XY", WakeReason.REQUESTED)
@@ -33,7 +33,7 @@ def test_permits_alternate_between_wake_requests_and_databases_with_due_jobs():
     assert line.serve(5) == "XaYbc"
 
 
-def test_background_waiters_have_the_lowest_priority_but_do_not_starve():
+def test_databases_waiting_for_background_work_have_the_lowest_priority_but_do_not_starve():
     line = PermitQueue()
     line.join("st", WakeReason.BACKGROUND)
     line.join("abcd")
@@ -41,14 +41,14 @@ def test_background_waiters_have_the_lowest_priority_but_do_not_starve():
     assert (line.serve(2), line.serve(4, now_s=MAX_STARVATION_S)) == ("ab", "scdt")
 
 
-def test_background_waiter_is_not_an_urgent_waiter():
+def test_database_waiting_for_background_work_does_not_count_as_urgent():
     line = PermitQueue()
     line.join("s", WakeReason.BACKGROUND)
 
     assert (line.permits.has_waiters(0), line.permits.has_urgent_waiters(0)) == (True, False)
 
 
-def test_replicas_grant_permits_to_the_same_waiters_in_different_orders():
+def test_replicas_admit_the_same_waiting_databases_in_different_orders():
     orders = []
     for seed in (1, 2):
         line = PermitQueue(random.Random(seed))
@@ -59,7 +59,7 @@ def test_replicas_grant_permits_to_the_same_waiters_in_different_orders():
     assert sorted(orders[0]) == sorted(orders[1]) == list("abcdefgh")
 
 
-def test_new_waiter_does_not_overtake_the_waiters_of_the_current_round():
+def test_newly_queued_database_does_not_overtake_databases_in_the_current_round():
     line = PermitQueue(random.Random(1))
     line.join("abcdefghijklmnopqrst")
     line.serve(1)
@@ -68,7 +68,7 @@ def test_new_waiter_does_not_overtake_the_waiters_of_the_current_round():
     assert line.serve(20)[-1] == "Z"
 
 
-def test_waiter_changes_queues_only_for_a_more_urgent_wake_reason():
+def test_waiting_database_changes_queues_only_for_a_more_urgent_wake_reason():
     line = PermitQueue()
     line.join("abc")
     line.join("c", WakeReason.REQUESTED)
@@ -77,7 +77,7 @@ def test_waiter_changes_queues_only_for_a_more_urgent_wake_reason():
     assert line.serve(3) == "cab"
 
 
-def test_waiter_that_withdraws_neither_gets_nor_frees_a_permit():
+def test_database_that_stops_waiting_is_not_admitted_and_frees_no_capacity():
     line = PermitQueue()
     line.join("ab")
     line.permits.release("a", 0)
@@ -85,7 +85,7 @@ def test_waiter_that_withdraws_neither_gets_nor_frees_a_permit():
     assert (line.admitted[1:], line.serve(1)) == ([], "b")
 
 
-def test_waiter_is_not_counted_once_a_holder_is_about_to_release_its_permit():
+def test_database_does_not_count_as_waiting_once_another_is_about_to_release_its_permit():
     line = PermitQueue()
     assert not line.permits.has_waiters(0)
     line.join("a")
@@ -96,7 +96,7 @@ def test_waiter_is_not_counted_once_a_holder_is_about_to_release_its_permit():
     assert line.serve(1) == "a"
 
 
-def test_waiter_is_counted_again_if_the_holder_is_slow_to_release_its_permit():
+def test_database_counts_as_waiting_again_if_another_is_slow_to_release_its_permit():
     line = PermitQueue()
     line.join("a")
     line.permits.mark_leaving("test", 0)
@@ -108,7 +108,7 @@ def test_waiter_is_counted_again_if_the_holder_is_slow_to_release_its_permit():
     ("stalled_s", "respite_s", "over"),
     [(0.5, 0, []), (1, 0, ["first"]), (2, 0, ["first", "second"]), (60, 60, []), (61, 60, ["first"])],
 )
-def test_permit_holders_are_preempted_one_at_a_time_while_the_queue_is_stalled(stalled_s, respite_s, over):
+def test_admitted_databases_are_preempted_one_at_a_time_while_the_wait_queue_is_stalled(stalled_s, respite_s, over):
     names = ("first", "second")
     line = PermitQueue(holders=names)
     line.join("a", now_s=10)

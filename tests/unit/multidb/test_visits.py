@@ -12,14 +12,14 @@ from relay.multidb.visit_schedule import Activity, maintenance_interval_s, needs
 
 
 @pytest.mark.parametrize("epoch_s", [0.0, 59.9, 1_800_000_000.25])
-def test_consecutive_visits_are_one_interval_apart(epoch_s):
+def test_consecutive_checks_of_a_sleeping_database_are_one_interval_apart(epoch_s):
     first_s = next_visit_in_s("acme", epoch_s, every_s=60, lag=0.5)
 
     assert 0 < first_s <= 60
     assert next_visit_in_s("acme", epoch_s + first_s + 1, every_s=60, lag=0.5) == pytest.approx(59)
 
 
-def test_visit_is_not_repeated_if_its_timer_fires_slightly_early():
+def test_periodic_check_is_not_repeated_if_its_timer_fires_slightly_early():
     due_s = next_visit_in_s("acme", 0, every_s=60, lag=0.5)
 
     assert next_visit_in_s("acme", due_s - 0.001, every_s=60, lag=0.5) == 60
@@ -31,22 +31,22 @@ def visits_by_tenth(names):
 
 
 @pytest.mark.parametrize("pattern", ["{}", "db{}", "tenant-{}", "customer_{:05}", "eu1-{}-live", "shop{}-v2"])
-def test_visits_of_numbered_databases_are_spread_evenly_over_the_interval(pattern):
+def test_periodic_checks_of_numbered_databases_are_spread_evenly_over_the_interval(pattern):
     assert visits_by_tenth(map(pattern.format, range(1_000))) == pytest.approx([100] * 10, abs=5)
 
 
 @pytest.mark.parametrize("characters", ["abcdefghij", "01234abcde"])
-def test_visits_of_arbitrarily_named_databases_are_spread_over_the_interval(characters):
+def test_periodic_checks_of_arbitrarily_named_databases_are_spread_over_the_interval(characters):
     assert visits_by_tenth(map("".join, product(characters, repeat=3))) == pytest.approx([100] * 10, abs=35)
 
 
-def test_names_with_the_same_numbers_in_a_different_order_get_different_visit_times():
+def test_names_with_the_same_numbers_in_a_different_order_get_different_check_times():
     names = [f"region{region}-shard{shard}" for region, shard in product(range(10), repeat=2)]
 
     assert len({next_visit_in_s(name, 0, every_s=3_600, lag=0) for name in names}) == len(names)
 
 
-def test_replicas_visit_a_database_within_seconds_of_each_other():
+def test_replicas_check_a_sleeping_database_within_seconds_of_each_other():
     first_s, last_s = (next_visit_in_s("acme", 0, every_s=3_600, lag=lag) for lag in (0, 1))
 
     assert last_s - first_s == pytest.approx(5)
@@ -64,7 +64,7 @@ def active_at(*times_s, sleep_after_s=30):
     return activity
 
 
-def test_database_is_idle_after_sleep_after_s_if_no_other_database_is_waiting():
+def test_database_counts_as_idle_once_sleep_after_s_passes_if_no_other_database_is_waiting():
     assert [active_at(0).is_idle(now_s, has_waiters=False) for now_s in (29, 30)] == [False, True]
 
 
@@ -81,7 +81,7 @@ def test_activity_before_a_long_pause_does_not_extend_the_idle_timeout():
 
 
 @pytest.mark.parametrize(("generation", "lacks"), [(1, False), (2, False), (3, True)])
-def test_database_needs_a_sync_only_if_the_configuration_has_a_later_generation(generation, lacks):
+def test_database_needs_its_destinations_synced_only_if_the_config_generation_is_newer(generation, lacks):
     found = VisitRow(*[None] * len(VisitRow._fields))._replace(generation=2, subscribed=True)
     destinations = [Destination("shop", "http://127.0.0.1/")]
     assert needs_sync(found, destinations, endpoints=False, generation=generation) is lacks

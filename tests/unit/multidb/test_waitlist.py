@@ -25,7 +25,7 @@ def call(waitlist, now_s):
 DOWN, ERRING = ["no_response"] * FAILURES_TO_OPEN, ["server_error"] * FAILURES_TO_OPEN
 
 
-def test_probe_is_reserved_if_another_database_is_already_on_the_waitlist():
+def test_next_probe_request_is_reserved_for_a_database_that_is_already_waiting():
     assert not waitlist_after(*DOWN, waiting="").has_probe_for_other("b", 1, retry=False)
     assert waitlist_after(*DOWN, waiting="a").has_probe_for_other("b", 1, retry=False)
 
@@ -36,11 +36,11 @@ def test_next_database_is_woken_if_the_first_does_not_send_within_the_timeout():
 
 
 @pytest.mark.parametrize(("retries", "called"), [(False, ["a"]), (True, [])])
-def test_sifting_breaker_wakes_a_database_for_first_attempts_but_not_for_retries(retries, called):
+def test_breaker_opened_by_server_errors_wakes_a_database_for_first_attempts_but_not_retries(retries, called):
     assert call(waitlist_after(*ERRING, retries=retries), 0.5) == called
 
 
-def test_waitlisted_database_that_may_not_send_is_skipped():
+def test_waiting_database_that_is_not_allowed_to_send_is_not_woken():
     assert waitlist_after().select_to_wake(0, has_competitors=False, may_send=lambda name: name != "a") == ["b"]
 
 

@@ -44,31 +44,31 @@ def behind(*, budget: int | None = 12, replicas: int = 1, **changes: object) -> 
     return text.removeprefix(start)
 
 
-def test_blocked_job_shows_the_holders_next_retry_and_last_error() -> None:
+def test_blocked_job_shows_the_next_retry_and_last_error_of_the_job_blocking_it() -> None:
     assert behind() == "will be retried in 12 s; last error: 503 Service Unavailable"
 
 
-def test_blocked_job_shows_the_holders_own_max_attempts() -> None:
+def test_blocked_job_shows_the_max_attempts_of_the_job_blocking_it() -> None:
     assert behind(status="running", max_attempts=5).endswith("attempt 3 of 5")
 
 
-def test_blocked_job_omits_the_holders_max_attempts_if_unknown() -> None:
+def test_blocked_job_omits_the_blocking_jobs_max_attempts_if_unknown() -> None:
     assert behind(status="running", budget=None).endswith("attempt 3")
 
 
-def test_blocked_job_with_a_due_holder_reports_that_no_replica_is_connected() -> None:
+def test_blocked_job_reports_that_the_blocking_job_is_due_but_no_replica_is_connected() -> None:
     assert behind(attempts=0, due_in_s=-1.0, replicas=0) == "is due; no replica is connected"
 
 
-def test_blocked_job_shows_when_a_scheduled_holder_is_due() -> None:
+def test_blocked_job_shows_when_the_scheduled_job_blocking_it_is_due() -> None:
     assert behind(attempts=0, due_in_s=7200.0) == "is due in 2 h"
 
 
-def test_blocked_job_shows_the_replica_and_attempt_of_a_running_holder() -> None:
+def test_blocked_job_shows_the_replica_and_attempt_of_the_running_job_blocking_it() -> None:
     assert behind(status="running", locked_by="r1") == "is running on replica r1, attempt 3 of 12"
 
 
-def test_blocked_job_suggests_redriving_or_discarding_a_dead_holder() -> None:
+def test_blocked_job_suggests_redriving_or_discarding_the_dead_letter_blocking_it() -> None:
     expected = "became a dead letter at 2026-01-02 03:04:05Z: 503 Service Unavailable; redrive or discard that job"
     assert behind(status="dead", finished_at=AT) == expected
 
@@ -144,7 +144,7 @@ def test_job_running_beyond_max_attempts_reports_its_expired_lease() -> None:
 
 
 @pytest.mark.parametrize("status", ["pending", "blocked", "done", "dead", "discarded"])
-def test_expired_leases_are_counted_in_every_state(status: str) -> None:
+def test_explanation_counts_expired_leases_for_every_job_status(status: str) -> None:
     failures = (EXPIRED, FAILURE, EXPIRED)
     text = explain(status=status, finished_at=AT, attempts=3, failures=failures)
     advice = "" if status in {"done", "discarded"} else f": {LEASE_ADVICE}"
@@ -194,7 +194,7 @@ def test_due_endpoint_job_distinguishes_a_sleeping_database_from_missing_replica
     ]
 
 
-def test_blocked_job_reports_that_a_blocked_holder_waits_for_the_next_sweep() -> None:
+def test_job_behind_another_blocked_job_reports_waiting_for_the_next_sweep() -> None:
     assert behind(status="blocked") == "is blocked until the next sweep"
 
 

@@ -29,7 +29,7 @@ def sentence(old_changes=0, **changed):
     return found.message if found else ""
 
 
-def test_vacuum_is_reported_overdue_once_old_changes_reach_the_threshold():
+def test_vacuum_is_reported_overdue_once_old_row_changes_reach_the_threshold():
     assert sentence(old_changes=249_999) == ""
     assert "has not been vacuumed since 2026-01-31" in sentence(old_changes=250_000)
 
@@ -52,6 +52,6 @@ def test_small_table_gets_no_finding_for_index_bloat_or_disabled_autovacuum():
 
 
 @pytest.mark.parametrize(("freeze_age", "limit"), [(1_200_000_000, 1_400_000_000), (2_000_000_000, 1_600_000_000)])
-def test_freeze_finding_allows_for_a_high_freeze_age_up_to_the_failsafe_age(freeze_age, limit):
+def test_freeze_warning_threshold_rises_with_the_configured_freeze_age_up_to_the_failsafe_age(freeze_age, limit):
     assert sentence(freeze_age=freeze_age, age=limit - 1) == ""
     assert "FREEZE" in sentence(freeze_age=freeze_age, age=limit)

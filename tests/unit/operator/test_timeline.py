@@ -94,7 +94,7 @@ def test_wait_is_split_into_consecutive_periods_by_reason():
     ]  # fmt: skip
 
 
-def test_pause_or_earlier_job_that_outlasts_a_request_is_not_blamed_for_its_wait():
+def test_wait_is_not_blamed_on_a_pause_or_earlier_job_that_outlasted_the_jobs_request():
     late_commit = replace(DONE, id=1, run_at=at(200), finished_at=at(201))
     assert reasons(DONE, late_commit, [Pause(at(0), None, "why")]) == [("unknown", 100)]
 
@@ -110,7 +110,7 @@ def test_discarded_dead_letter_blocked_its_lane_unless_on_dead_is_skip(skips, ex
 
 
 @pytest.mark.parametrize(("error_class", "held_s"), [("body", 1), ("status", 90)])
-def test_discarded_relay_event_did_not_block_its_lane_if_it_was_unbuildable(error_class, held_s):
+def test_discarded_relay_event_did_not_block_later_jobs_if_its_request_could_not_be_built(error_class, held_s):
     discard = JobOperation(at(90), "ada", "discard", {"was": "dead"})
     stored = [each._replace(error_class=error_class) for each in failed(1)]
     event = replace(DONE, id=1, topic="relay.job.delayed", status="discarded", stored=stored, finished_at=at(90))

@@ -41,7 +41,7 @@ def test_drain_estimate_gives_a_time_or_the_reason_why_there_is_none(count: JobC
     assert estimate_drain(build_outlook(count, count.due, is_sending=True), 100.0, has_dead=True).text == sentence
 
 
-def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_hold() -> None:
+def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_retry_after_delay() -> None:
     assert build_outlook(replace(DRAINS, retrying=1, retry_in_s=3_480.0), 60_000, is_sending=True).ends_in_s == 3_480
     assert (
         estimate_drain(build_outlook(DRAINS, 60_000, is_sending=False), 100.0, has_dead=False, wait_s=900.0).in_s == 900
@@ -49,7 +49,7 @@ def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_hold() -
 
 
 @pytest.mark.parametrize(("jobs", "text"), [(493, "no estimate: growing by 3/min"), (3, "not before a retry in 5 s")])
-def test_growth_is_reported_during_a_hold_unless_the_backlog_is_tiny(jobs: int, text: str) -> None:
+def test_backlog_growth_is_reported_while_sending_is_delayed_unless_the_backlog_is_tiny(jobs: int, text: str) -> None:
     found = build_outlook(JobCounts(due=jobs, sendable=jobs, change_per_s=0.05), jobs, is_sending=False)
     assert estimate_drain(found, 0.0, has_dead=False, wait_s=5.0).text == text
 
@@ -57,7 +57,7 @@ def test_growth_is_reported_during_a_hold_unless_the_backlog_is_tiny(jobs: int, 
 @pytest.mark.parametrize(
     ("has_due", "wait_s", "when"), [(False, 44, "within 5 min"), (True, 44, "within 44 s"), (True, 0, "due now")]
 )
-def test_next_try_is_at_the_end_of_the_wait_if_a_job_is_due_or_else_at_the_next_retry(
+def test_next_try_is_when_the_delay_ends_if_a_job_is_due_and_otherwise_at_the_next_retry(
     wait_s: float, when: str, *, has_due: bool
 ) -> None:
     found = build_outlook(JobCounts(retrying=2, next_retry_in_s=290.0, retry_in_s=9_000.0), 2, is_sending=False)
@@ -78,7 +78,7 @@ def test_busy_entities_are_not_reported_while_the_destination_is_not_sending() -
     assert build_outlook(BUSY, 60_000, is_sending=False).busy_entities == 0
 
 
-def test_busy_lanes_count_as_the_bottleneck_only_if_there_are_few() -> None:
+def test_busy_entities_count_as_the_bottleneck_only_if_there_are_few() -> None:
     assert (len(limiting_lanes([500] * 5)), len(limiting_lanes([500] * 64))) == (5, 0)
 
 
@@ -88,7 +88,7 @@ def test_backlog_trend_is_measured_over_about_a_minute(now_s: float, since_s: fl
     assert (found and found.at_s) == since_s
 
 
-def test_number_of_trend_points_stays_bounded_with_frequent_counts() -> None:
+def test_backlog_trend_keeps_a_bounded_number_of_points_when_sampled_frequently() -> None:
     points: list[TrendPoint] = []
     for tenths in range(3_000):
         points = append_point(points, TrendPoint(tenths / 10, {}))

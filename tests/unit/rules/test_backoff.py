@@ -29,7 +29,7 @@ def test_default_delays_grow_from_5_s_to_6_h() -> None:
 
 
 @given(policies, attempts, rngs, retry_afters)
-def test_retry_delay_is_finite_and_within_the_larger_cap(
+def test_retry_delay_is_finite_and_limited_by_the_larger_of_cap_s_and_retry_after_cap_s(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None
 ) -> None:
     wait = retry_delay_s(policy, attempt, rng, retry_after_s)
@@ -53,14 +53,14 @@ def test_jitter_only_lengthens_a_delay(
 
 
 @given(policies, attempts, rngs, st.floats(0, 1e300))
-def test_delay_is_never_below_the_capped_retry_after(
+def test_delay_is_never_below_the_capped_retry_after_header(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float
 ) -> None:
     assert retry_delay_s(policy, attempt, rng, retry_after_s) >= min(retry_after_s, policy.retry_after_cap_s)
 
 
 @given(policies, attempts, rngs, retry_afters)
-def test_retry_after_never_shortens_the_delay(
+def test_retry_after_header_never_shortens_the_delay(
     policy: RetryPolicy, attempt: int, rng: float, retry_after_s: float | None
 ) -> None:
     assert retry_delay_s(policy, attempt, rng, retry_after_s) >= retry_delay_s(policy, attempt, rng)

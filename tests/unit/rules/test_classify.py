@@ -131,7 +131,7 @@ def test_detail_of_any_request_error_is_short_and_printable(text: str) -> None:
 
 
 @pytest.mark.parametrize("status", [429, 503])
-def test_429_and_503_honor_retry_after(status: int) -> None:
+def test_429_and_503_honor_the_retry_after_header(status: int) -> None:
     result = outcome(status, retry_after="120")
     assert isinstance(result, Retryable)
     assert result.retry_after_s == 120
@@ -169,7 +169,7 @@ def test_longest_of_several_retry_after_values_is_used(values: str, wait_s: floa
         ("Bearer abc.def-0123456789", "25 characters"),
     ],
 )
-def test_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str) -> None:
+def test_invalid_retry_after_header_is_quoted_in_the_detail(values: str, quoted: str) -> None:
     result = outcome(429, retry_after=values)
     assert isinstance(result, Retryable)
     expected = f"429 Too Many Requests; Retry-After is neither seconds nor a date: {quoted}"
@@ -177,20 +177,20 @@ def test_invalid_retry_after_is_quoted_in_the_detail(values: str, quoted: str) -
 
 
 @pytest.mark.parametrize("value", ["0", "1.5", "Sun, 01 Mar 2020 12:00:00 GMT", "1, 2"])
-def test_valid_retry_after_is_not_quoted(value: str) -> None:
+def test_valid_retry_after_header_is_not_quoted(value: str) -> None:
     result = outcome(429, retry_after=value)
     assert isinstance(result, Retryable)
     assert result.detail == "429 Too Many Requests"
 
 
 @pytest.mark.parametrize("status", [301, 408, 409, 425, 500, 502])
-def test_retry_after_is_ignored_for_statuses_that_do_not_signal_throttling(status: int) -> None:
+def test_retry_after_header_is_ignored_for_statuses_that_do_not_signal_throttling(status: int) -> None:
     result = outcome(status, retry_after="120")
     assert isinstance(result, Retryable)
     assert result.retry_after_s is None
 
 
-def test_request_error_has_no_retry_after() -> None:
+def test_request_error_has_no_retry_after_delay() -> None:
     assert requested_wait_s(RequestError(ErrorClass.CONNECT, "refused"), NOW) is None
 
 
@@ -224,7 +224,7 @@ def test_retry_after_date_is_relative_to_the_local_clock_if_the_date_header_is_i
         ("Mon, 01 Mar 1976 00:00:00 GMT", 0),
     ],
 )
-def test_retry_after_is_seconds_a_unix_time_or_a_date_in_three_formats(value: str, wait_s: float) -> None:
+def test_retry_after_header_is_seconds_a_unix_time_or_a_date_in_three_formats(value: str, wait_s: float) -> None:
     assert parse_retry_after(value, NOW) == wait_s
 
 
@@ -273,17 +273,17 @@ def test_two_digit_year_in_retry_after_is_at_most_50_years_ahead(year: str, ahea
         "120\n",
     ],
 )
-def test_invalid_retry_after_parses_as_none(value: str) -> None:
+def test_invalid_retry_after_header_parses_as_none(value: str) -> None:
     assert parse_retry_after(value, NOW) is None
 
 
 @given(st.text() | st.from_regex(r"-?[0-9eE.+_]+"), st.floats(0, 1e12))
-def test_any_retry_after_is_invalid_or_a_finite_wait(value: str, now: float) -> None:
+def test_any_retry_after_header_is_invalid_or_a_finite_wait(value: str, now: float) -> None:
     wait = parse_retry_after(value, now)
     assert wait is None or (math.isfinite(wait) and wait >= 0)
 
 
 @given(st.datetimes(datetime(1970, 1, 1), datetime(9999, 1, 1)))  # noqa: DTZ001 - hypothesis wants naive bounds
-def test_retry_after_accepts_every_http_date_that_the_standard_library_formats(moment: datetime) -> None:
+def test_retry_after_parser_accepts_every_http_date_that_the_standard_library_formats(moment: datetime) -> None:
     exact = moment.replace(microsecond=0, tzinfo=UTC)
     assert parse_retry_after(format_datetime(exact, usegmt=True), 0.0) == exact.timestamp()

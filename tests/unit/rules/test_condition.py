@@ -59,7 +59,7 @@ def test_summary_uses_the_newest_error_among_the_replicas() -> None:
     assert (error.detail, error.at.timestamp()) == ("503 Service Unavailable", 990.0)
 
 
-def test_missing_condition_is_described_as_no_replica_connected() -> None:
+def test_destination_without_a_reported_state_is_described_as_no_replica_connected() -> None:
     assert describe_blocker(None) == "no replica is connected"
     assert Condition().replicas == 0
 

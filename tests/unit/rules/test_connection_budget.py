@@ -34,7 +34,7 @@ def test_budget_leaves_file_descriptors_for_the_database_pool_and_other_files() 
         assert size + extra_sockets(size) + 20 + 64 <= files
 
 
-def test_destination_max_in_flight_is_checked_against_half_the_budget_with_endpoints() -> None:
+def test_enabling_endpoints_halves_the_budget_that_max_in_flight_is_checked_against() -> None:
     budget = connection_budget(160, files=None, memory_bytes=1 << 40, pool_size=4, endpoints=True)
     assert budget.warnings(160, [Destination("mail", "", max_in_flight=70)]) == []
     [wide] = budget.warnings(160, [Destination("mail", "", max_in_flight=71)])

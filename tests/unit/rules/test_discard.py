@@ -40,7 +40,9 @@ def test_different_latest_only_topics_do_not_supersede_each_other() -> None:
 
 
 @pytest.mark.parametrize("successor", [{"due": False}, {"waits": False}, {"expires_in_s": 60.0}], ids=str)
-def test_superseding_job_must_be_due_and_waiting_and_expire_no_earlier(successor: dict[str, object]) -> None:
+def test_job_supersedes_another_only_if_it_is_due_waiting_and_does_not_expire_sooner(
+    successor: dict[str, object],
+) -> None:
     assert discards({"expires_in_s": 61.0}, successor) == {}
 
 
@@ -48,7 +50,7 @@ def test_superseding_job_may_expire_at_the_same_time() -> None:
     assert discards({"expires_in_s": 60.0}, {"expires_in_s": 60.0}) == {1: 2}
 
 
-def test_job_does_not_supersede_an_earlier_job_if_it_reaches_max_age_s_first() -> None:
+def test_job_does_not_supersede_an_earlier_job_that_would_outlive_it_under_max_age_s() -> None:
     assert discards({"age_s": 1}, {"age_s": 2}, max_age_s=60) == {}
     assert discards({"age_s": 2}, {"age_s": 1}, max_age_s=60) == {1: 2}
 
@@ -64,15 +66,15 @@ def test_expired_job_supersedes_no_other_job() -> None:
 
 
 @pytest.mark.parametrize("job", [{"revived": True}, {"waits": False}], ids=str)
-def test_discard_rules_skip_revived_running_and_dead_jobs(job: dict[str, object]) -> None:
+def test_discard_rules_skip_replayed_redriven_running_and_dead_jobs(job: dict[str, object]) -> None:
     assert discards(job | {"expires_in_s": -1.0}, {}, rejected=(1,)) == {}
 
 
-def test_revived_job_that_the_filter_rejects_supersedes_no_other_job() -> None:
+def test_replayed_or_redriven_job_that_the_filter_rejects_supersedes_no_other_job() -> None:
     assert discards({}, {"revived": True}, rejected=(2,)) == {}
 
 
-def test_job_holding_the_lanes_queue_position_can_expire_but_is_not_superseded() -> None:
+def test_job_that_holds_its_entitys_place_in_the_queue_can_expire_but_is_not_superseded() -> None:
     assert discards({"holds_position": True}, {}, {}) == {2: 3}
     assert discards({"holds_position": True, "expires_in_s": -1.0}, {}) == {1: "expired"}
 

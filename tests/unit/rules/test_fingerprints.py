@@ -39,7 +39,7 @@ def test_replicas_with_the_same_url_and_a_common_secret_agree(replicas):
         (("u old", "v new"), Disagreement(["url", "secrets"], [["a"], ["b"]], 900.0)),
     ],
 )
-def test_disagreement_reports_the_settings_the_replica_groups_and_its_age(replicas, expected):
+def test_config_mismatch_reports_the_differing_settings_the_replica_groups_and_its_age(replicas, expected):
     assert find_disagreement(published(*replicas)) == expected
 
 

@@ -39,7 +39,7 @@ CASES = {
 
 
 @pytest.mark.parametrize(("minutes", "expected"), CASES.values(), ids=CASES)
-def test_delayed_and_recovered_events_are_emitted_only_for_lasting_changes(minutes, expected):
+def test_delayed_and_recovered_events_are_emitted_only_for_lasting_problems_and_recoveries(minutes, expected):
     assert events([SYMBOLS[each] for each in minutes]) == expected
 
 

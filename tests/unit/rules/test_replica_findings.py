@@ -6,7 +6,7 @@ from relay.rules.diagnosis.replica_findings import ReplicaFindings
 
 
 @pytest.mark.parametrize(("age_s", "further"), [(299, []), (300, ["database_list_faulty"])])
-def test_visit_records_a_database_list_error_only_after_it_has_lasted_5_minutes(age_s, further):
+def test_database_list_error_is_stored_in_a_sleeping_database_only_after_5_minutes(age_s, further):
     findings = ReplicaFindings()
     findings.record("configuration_refused", "invalid", 1_000)
     findings.record("database_list_faulty", "unreadable", 1_000)

@@ -97,7 +97,7 @@ def test_template_path_is_inserted_between_the_urls_path_and_query(url, joined):
 
 
 @pytest.mark.parametrize("status", [404, 410])
-def test_also_delivered_takes_precedence_over_permanent_statuses_and_the_410_pause(status):
+def test_also_delivered_setting_overrides_permanent_statuses_and_the_pause_after_a_410(status):
     settlement = decided(Response(status, {}, b""), replace(PUT, also_delivered=(404, 410)))
     assert (settlement.status, settlement.http_status, settlement.pauses_destination) == ("done", status, False)
     assert decided(Response(status, {}, b"")).status != "done"

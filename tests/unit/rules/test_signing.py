@@ -108,5 +108,5 @@ def test_parsing_any_text_returns_a_valid_secret_or_raises_value_error(text: str
         assert 24 <= len(secret_bytes("whsec_" + text)) <= 64
 
 
-def test_signature_without_a_header_adds_no_hmac() -> None:
+def test_signature_setting_without_a_header_name_adds_no_hmac_header() -> None:
     assert list(hmac_headers(Signature(None, b"secret", timestamp_header="X-Time"), "key", 1, b"{}")) == []

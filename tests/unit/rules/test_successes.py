@@ -88,5 +88,5 @@ def test_receiver_text_quoted_in_an_error_detail_does_not_influence_the_advice()
         (b'{"stored": "Fatal error: of a customer"}', False),
     ],
 )
-def test_php_fatal_error_output_counts_as_a_web_page(body, is_page):
+def test_php_fatal_error_output_counts_as_an_html_response(body, is_page):
     assert bool(match_web_page(body)) == is_page

@@ -47,7 +47,7 @@ async def urls(scope):
     ("choice", "outcome", "saved"),
     [("Correct that endpoint", "were saved", [CORRECT]), ("Add another endpoint", "was added", [TYPO, CORRECT])],
 )
-async def test_resubmitting_a_changed_url_after_back_offers_to_correct_or_add_an_endpoint(
+async def test_form_resubmitted_with_a_new_url_offers_to_correct_the_endpoint_or_add_another(
     caching, acme, choice, outcome, saved
 ):
     async with opened(caching, acme, "/endpoints/new") as page:

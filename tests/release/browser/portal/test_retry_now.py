@@ -36,7 +36,9 @@ async def page(chromium, installation, acme, receiver):
         yield found
 
 
-async def test_retry_now_works_per_event_and_per_endpoint_and_resend_keeps_the_history(page, receiver, connection):
+async def test_retry_now_button_works_per_event_and_per_endpoint_and_resend_keeps_the_history(
+    page, receiver, connection
+):
     receiver.answer = refuse
     for key, entity in (("first", "order-1"), ("second", "order-1"), ("other", "order-2")):
         await insert(connection, key, entity, topic="invoice.sent" if key == "other" else "order.paid")
@@ -68,7 +70,7 @@ async def test_retry_now_works_per_event_and_per_endpoint_and_resend_keeps_the_h
     await expect(page.get_by_role("table", name="Your endpoints")).to_contain_text("3 done")
 
 
-async def test_changing_the_url_cancels_a_very_long_retry_after(page, receiver, connection):
+async def test_changing_the_url_cancels_a_very_long_retry_after_delay(page, receiver, connection):
     receiver.answer = status(503, Retry_After="99999999")
     for key in ("first", "second"):
         await insert(connection, key)

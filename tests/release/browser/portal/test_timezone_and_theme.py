@@ -33,7 +33,7 @@ async def test_timestamps_use_the_utc_offset_in_effect_at_that_instant(chromium,
         await expect(page.get_by_text("Times are in Europe/Berlin.")).to_be_visible()
 
 
-async def test_time_filters_take_local_time_and_widen_at_a_daylight_saving_change(chromium, history):
+async def test_time_filters_take_local_time_and_widen_the_range_at_a_daylight_saving_change(chromium, history):
     async with portal_window(chromium, **BERLIN) as page:
         home = await enter_portal(page, await history.link())
         await page.goto(f"{home}/events")
@@ -67,7 +67,7 @@ async def test_without_javascript_times_are_in_utc_and_labeled_as_utc(chromium, 
 @pytest.mark.parametrize(
     ("theme", "preferred", "shown"), [("dark", "light", "dark"), ("light", "dark", "light"), ("auto", "dark", "dark")]
 )
-async def test_link_theme_applies_to_entry_error_and_session_ended_pages_too(
+async def test_theme_of_a_portal_link_also_applies_to_the_entry_error_and_session_ended_pages(
     chromium, history, theme, preferred, shown
 ):
     sessions = history.site.sessions
