@@ -6,8 +6,8 @@ from typing import TypeVar, cast
 
 _T = TypeVar("_T")
 
-# About 1 ms of work. Batches must be small, because a delivery takes about 10 event loop iterations and can wait for
-# one batch in each.
+# A batch is about 1 ms of work. Batches must be small, because a delivery takes about 10 event loop iterations, and a
+# batch can delay each of those iterations.
 _BATCH_SIZE = 100
 
 

@@ -49,7 +49,7 @@ class PreparedDestination:
     origin: str = ""
 
     def head_for(self, form: RequestTemplate) -> str:
-        """Returns `head` with the method and path of `form`. Avoids URL parsing, which could normalize the path."""
+        """Returns `head` with the template's method and path. Avoids URL parsing, which could normalize the path."""
         _, target, rest = self.head.split(" ", 2)
         return f"{form.method} {append_path(target, form.path)} {rest}"
 
@@ -90,9 +90,12 @@ class Sender:
     """The HTTP client for all destinations of a replica. Use it as an async context manager, in a single event loop.
 
     It keeps at most `budget` connections, provided that the caller runs at most `budget` concurrent `send` calls.
+
     Destinations share connections if they have the same scheme, host, port, TLS files, proxy, egress policy and maximum
-    connection age, have no `httpx.auth`, and either all or none use `success_when`. TLS files are read at first use.
-    When a file changes, its destination has a different `Tls` value and gets new connections.
+    connection age. They must also agree on whether they use `success_when`, and must not use `httpx.auth`.
+
+    TLS files are read at first use. When a file changes, its destination has a different `Tls` value and gets new
+    connections.
     """
 
     def __init__(self, budget: int = MAX_CONNECTIONS) -> None:
@@ -166,7 +169,7 @@ class Sender:
     ) -> RequestResult:
         """Sends `body` unmodified, with `headers` (ASCII), `Host` and `Content-Length`. Does not follow redirects.
 
-        `form` supplies the HTTP method and the path, whose placeholders must already be filled in.
+        `template` supplies the HTTP method and the path, whose placeholders must already be filled in.
 
         Returns a `Response` once the headers are complete and the body has ended, was truncated, or has reached the
         size limit or the deadline. Returns a `RequestError` if the network, the receiver or a policy prevented a

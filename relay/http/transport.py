@@ -19,7 +19,7 @@ from relay.model.delivery import ErrorClass, RequestError, RequestResult, Respon
 from relay.model.error_codes import format_timeout
 
 IDLE_TIMEOUT_S = 30.0  # an idle connection is closed after this time
-AGE_JITTER = 0.2  # shortens the maximum age by up to 20%, so that connections opened together expire apart
+AGE_JITTER = 0.2  # shortens the maximum age by up to 20%, so that connections do not all expire together
 # If local CPU load delays a TLS handshake by more than this, the receiver may time out and disconnect. The errors in
 # _DISCONNECT_ERRORS are then attributed to a local CPU shortage instead of to the receiver.
 LATE_HANDSHAKE_S = 0.1
@@ -86,8 +86,8 @@ class Transport:
             while True:
                 sessions = self._dialer.resumable_sessions
                 result = await self._post_on_new_connection(head, body, connect_timeout_s, until_s, wait, expires_s)
-                # If the count has dropped, TLS session resumption may have caused the error and is now suspended. Retry
-                # with a full handshake, so that the error does not cost the job an attempt.
+                # If there are now fewer resumable TLS sessions, resumption may have caused the error and has been
+                # suspended. Retry with a full handshake, so that the error does not cost the job an attempt.
                 if isinstance(result, Response) or self._dialer.resumable_sessions >= sessions:
                     return result
         finally:

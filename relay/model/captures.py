@@ -63,7 +63,7 @@ class CaptureSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class CaptureWarnings:
-    """A row of capture_warnings.sql."""
+    """The warnings about a captured table that come from the system catalog; see capture_warnings.sql."""
 
     size_warning: str | None
     renamed: bool

@@ -1,4 +1,4 @@
-"""Arguments and results of the statements that claim, settle, reclaim and delete jobs."""
+"""Arguments and results of the SQL statements that claim jobs, record outcomes, reclaim jobs and delete jobs."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -37,7 +37,7 @@ START = Cursor()
 
 @dataclass(frozen=True, slots=True)
 class ClaimRange:
-    """A range of the due-job index for a claim to scan: one destination and priority, and one kind of attempt.
+    """The part of the due-job index that a claim scans for one destination and priority.
 
     The range contains retries if `retries` is true, and first attempts otherwise. The claim scans up to `batch_size`
     rows after the cursor `after`.
@@ -58,7 +58,7 @@ class ClaimRange:
 
 @dataclass(frozen=True, slots=True)
 class ScannedRange:
-    """The number of due rows that a claim locked in one index range, and the position of the last row."""
+    """How many due jobs a claim locked for one destination and priority, and the index position of the last job."""
 
     destination: str
     priority: int
@@ -68,7 +68,7 @@ class ScannedRange:
 
 
 class FirstDue(NamedTuple):
-    """An index range that contains due jobs. `before` is the cursor just before the first job to claim."""
+    """A destination and priority that has due jobs. `before` is the cursor just before the first job to claim."""
 
     destination: str
     priority: int
@@ -77,7 +77,7 @@ class FirstDue(NamedTuple):
 
 
 class PollResult(NamedTuple):
-    """The result of a poll: the index ranges with due jobs, and the seconds until the next job becomes due.
+    """The result of a poll: the destinations and priorities with due jobs, and the seconds until the next job is due.
 
     `next_due_s` is infinite if no job is scheduled. `retrying` lists the destinations that have retries, due or not.
     """
@@ -89,10 +89,10 @@ class PollResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ClaimResult:
-    """The jobs that a claim started, and the index ranges that it scanned.
+    """The jobs that a claim started, and how far it scanned the due-job index for each destination and priority.
 
-    `fleet_slots` maps each destination with `max_in_flight_total` to the number of slots that were free across all
-    replicas before this claim. The value is None if another replica was claiming for that destination.
+    `fleet_slots` maps each destination with `max_in_flight_total` to the number of additional requests that this limit
+    allowed before the claim. The value is None if another replica was claiming for that destination.
     """
 
     jobs: list[Job]
@@ -104,16 +104,16 @@ class ClaimResult:
 class SettleResult:
     """The result of a settle, the statement that records the outcomes of a batch of attempts."""
 
-    #: The settled claims. A batch can contain two claims of one job: an expired claim whose outcome arrived late, and
-    #: the claim that replaced it.
+    #: The claims whose outcomes were recorded. A batch can contain two claims of one job: an expired claim whose
+    #: outcome arrived late, and the claim that replaced it.
     tokens: frozenset[FencingToken]
-    #: The next jobs of the same entities, which the statement started directly.
+    #: The jobs that the statement also claimed, because each was next in line after a finished job of its entity.
     started: list[Job]
     #: The destinations that have newly due jobs.
     due: list[str]
     #: The jobs that a discard rule removed from the queue.
     discarded: list[DiscardedJob] = field(default_factory=list)
-    #: The seconds until the next probe of an endpoint that failed in this batch.
+    #: The seconds until the next probe (a request that tests for recovery) of an endpoint that failed in this batch.
     probe_in_s: float | None = None
     #: Maps each endpoint that recovered to the number of seconds for which it had been failing.
     recovered_s: Mapping[str, float] = field(default_factory=dict)
@@ -131,7 +131,7 @@ class ReclaimedJob:
 
 
 class DeletedBatch(NamedTuple):
-    """The row count of one retention batch, and the newest deleted row's time, where the next batch starts."""
+    """The result of deleting one batch of old rows: the row count, and the time from which the next batch continues."""
 
     rows: int
     up_to: datetime | None

@@ -235,16 +235,16 @@ class EndpointContext:
     version: int
     #: The number of consecutive failed attempts.
     failures: int = 0
-    #: Whether the endpoint is failing, so that requests are sent only if `has_probe` or `sifts` is true.
+    #: Whether the endpoint is failing. It then receives only the requests that `has_probe` or `sifts` allows.
     probing: bool = False
     #: Whether this replica may send the next probe, a request that tests for recovery.
     has_probe: bool = False
-    #: Whether first attempts are still sent between probes.
+    #: Whether the failing endpoint still receives first attempts, in case it fails only some jobs.
     sifts: bool = False
-    #: Which headers with the operator's internal data may be sent to the endpoint.
+    #: The kinds of internal data, such as the trace context, that request headers may reveal to the endpoint.
     reveal: frozenset[RevealOption] = frozenset()
     secret_texts: tuple[str, ...] = field(default=(), repr=False)
-    #: When the next rotated-out signing secret expires.
+    #: The earliest time at which an old signing secret, kept after a rotation, expires.
     secret_expiry_epoch_s: float = math.inf
 
 
@@ -258,9 +258,9 @@ class Destination:
     secrets: tuple[bytes | PrivateKey, ...] = field(default=(), repr=False)
     signatures: tuple[Signature, ...] = ()
     #: The configured headers, in sending order. They may contain credentials. If `auth` supplies credentials and no
-    #: `Authorization` header is configured, they include an empty one, which the sender replaces.
+    #: `Authorization` header is configured, an empty `Authorization` header is included, which the sender replaces.
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
-    #: Represents both the `auth` and the `httpx` setting.
+    #: How requests are authenticated, from either the `auth` or the `httpx` setting.
     auth: Auth | None = None
     #: The credentials and secret URL parts to redact, because a receiver or proxy may echo them in a response.
     redactions: tuple[str, ...] = field(default=(), repr=False)

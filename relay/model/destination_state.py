@@ -44,7 +44,7 @@ class DestinationState:
     failures: int = 0
     #: Whether all failures since the last delivery came from poison jobs (jobs that always fail).
     excused: bool = False
-    #: Whether the open breaker still allows first attempts in addition to its probes.
+    #: Whether first attempts are still sent while the circuit breaker is open, in case only some jobs fail.
     sifts: bool = False
     learned: Learned | None = None
     #: Whether the destination is at a limit that adding replicas would not raise.
@@ -55,7 +55,8 @@ class DestinationState:
     #: releases fails on an unknown `limit` value.
     short_of: LimitKind | None = None
     error: PublishedError | None = None
-    #: Saved only when an `--until-idle` run ends, for the next run to restore; see `relay.model.flow.FlowState`.
+    #: The circuit breaker's probe count and the adaptive concurrency limit; see `relay.model.flow.FlowState`. Both are
+    #: saved only when an `--until-idle` run ends, for the next run to restore.
     probes: int = 0
     window: int | None = None
 
@@ -80,7 +81,7 @@ class DestinationState:
 
     @property
     def outlasts_replica(self) -> bool:
-        """Whether a Retry-After is long enough that it must stay stored for replicas that start later."""
+        """Whether a Retry-After wait is so long that it must remain stored after this replica stops."""
         return self.breaker == "held" and (self.until or 0.0) - (self.since or 0.0) > LONG_HOLD_S
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple, get_args
 
 RuleReason = Literal["expired", "superseded", "filtered"]
-#: Why a job was discarded: a rule, or a reason that applies only to jobs of tenants.
+#: Why a job was discarded. The reasons other than the discard rules apply only to jobs that have a tenant.
 DiscardReason = RuleReason | Literal["no subscriber", "endpoint deleted", "forbidden"]
 RULE_REASONS: tuple[RuleReason, ...] = get_args(RuleReason)
 #: Jobs discarded for these reasons can still be sent with a redrive.
@@ -25,8 +25,8 @@ class LaneJob(NamedTuple):
     due: bool
     #: Whether the job was replayed or redriven.
     revived: bool
-    #: Whether the job is first in its lane and ready to be claimed. Discarding it would cost the lane its queue
-    #: position.
+    #: Whether the job is its entity's first job and is ready to be claimed. If it were discarded, the entity's next job
+    #: would start at the back of the destination's queue.
     holds_position: bool
     #: Infinite if the job has no `expires_at`.
     expires_in_s: float
@@ -35,7 +35,7 @@ class LaneJob(NamedTuple):
 
 
 class Discard(NamedTuple):
-    """The decision to discard a job. `max_age_s` is the destination's setting, so that SQL can recheck an expiry."""
+    """The decision to discard a job. It includes the destination's `max_age_s`, so that SQL can recheck an expiry."""
 
     id: int
     destination: str

@@ -82,7 +82,8 @@ class StoredEndpoint(NamedTuple):
     probing: bool = False
     has_probe: bool = False
     sifts: bool = False
-    #: How many endpoints had `sifts` set when this row was loaded, up to 100. Always 0 if this row's `sifts` is false.
+    #: How many failing endpoints were still receiving first attempts (`sifts`) when this row was loaded, up to 100.
+    #: Always 0 if this row's `sifts` is false.
     sifting: int = 0
     #: Whether all of the endpoint's pending jobs are first attempts at the default priority.
     default_range_only: bool = False
@@ -111,8 +112,8 @@ class SignatureScheme(NamedTuple):
 class EndpointProxy:
     """The proxy for all requests to endpoints. Its health is checked by connecting to `test_url` through it.
 
-    If `enforces_egress` is true, the relay passes host names to the proxy. Otherwise it passes IP addresses that it has
-    already checked.
+    If `enforces_egress` is true, the proxy is trusted to block forbidden addresses, and the relay passes it host names.
+    Otherwise the relay passes IP addresses that it has already checked against the egress policy.
     """
 
     url: str = field(repr=False)

@@ -27,9 +27,10 @@ class SleepState:
 
 
 class CachedFindings(NamedTuple):
-    """The dashboard data read during a visit to a sleeping database: findings, and the result of sampled_jobs.sql.
+    """The problems diagnosed during a periodic check of a sleeping database, cached for the dashboard.
 
-    If the database is already served under another name, `duplicate_of` is that name and the other fields are empty.
+    `sampled_jobs` contains hashes of a few jobs, which reveal whether one database is a copy of another. If the
+    database is already served under another name, `duplicate_of` is that name and the other fields are empty.
     """
 
     findings: Sequence[Finding] = ()

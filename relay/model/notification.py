@@ -15,12 +15,13 @@ class NotifyCommand(enum.StrEnum):
     #: A job will become due within seconds, so replicas must poll for its due time. Also sent by the outbox.job
     #: trigger.
     POLL = ""
-    #: An operator has ended a destination's circuit breaker and Retry-After waits. Triggers a heartbeat, which reads
-    #: the change.
+    #: An operator has told a destination to resume without waiting for its circuit breaker or a Retry-After. Each
+    #: replica runs its heartbeat immediately, which reads the change.
     RESUME = "resume now"
     #: A replay was started or stopped.
     REPLAY = "replay now"
-    #: A replica has cleared the idle flag, so producers stop sending NOTIFY. Sent by idle.sql.
+    #: Inserting a job no longer sends a NOTIFY, because a replica has cleared the flag that enables it (`outbox.idle`).
+    #: The other replicas must stop waiting for notifications. Sent by idle.sql.
     IDLE_CLEARED = "flag lowered"
 
 

@@ -11,10 +11,11 @@ from relay.model.claim import FirstDue
 
 
 class TransactionSnapshot(NamedTuple):
-    """The database's time, watermark epoch and open transactions, read just before a scan of jobs.
+    """The database state that is read just before a scan of jobs, to decide whether saved scan positions are valid.
 
-    `era` is the epoch (watermark_epoch.sql); when it changes, watermarks become invalid. `transactions` maps each open
-    transaction to whether it is a prepared transaction.
+    `at_s` is the database's time. `era` changes whenever jobs may have appeared before a saved position, as after a
+    failover (see watermark_epoch.sql). `transactions` maps each open transaction to whether it is a prepared
+    transaction.
     """
 
     at_s: float
@@ -24,13 +25,17 @@ class TransactionSnapshot(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Watermark:
-    """A saved index position from which the next scan can continue. It is valid only while `era` is unchanged."""
+    """A saved index position from which the next scan can continue.
+
+    It is valid only while the database's `era` is unchanged. A failover or an operator action changes the `era`.
+    """
 
     at_s: float
     era: str | None
     #: A `run_at` as a Unix timestamp, or a job id. Transactions that begin later write only after this position.
     position: float
-    #: Maps each transaction that was already open to a position from before it began, or to None if that is unknown.
+    #: The transactions that were open when this watermark was saved, and so may still write before `position`. Maps
+    #: each to a position that was recorded before the transaction began, or to None if there is no such position.
     open: Mapping[str, float | None]
     #: The ids of the jobs that were unfinished, if the scan tracks them.
     ids: Sequence[int] | None = None
@@ -39,7 +44,7 @@ class Watermark:
 
 
 class FirstPending(NamedTuple):
-    """The first pending job in an index range. `due_in_s` is 0 or negative if the job is already due."""
+    """The first pending job for a destination and priority. `due_in_s` is 0 or negative if the job is already due."""
 
     row: FirstDue
     due_in_s: float

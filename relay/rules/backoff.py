@@ -5,10 +5,11 @@ import math
 from relay.model.destination import RetryPolicy
 from relay.model.fleet import HEARTBEAT_S
 
-#: The minimum delay from a failure to an early try (an uncounted retry). A Retry-After needs two heartbeats to reach
-#: other replicas: one to publish it and one to read it.
+#: The minimum delay from a failure to an early try (an uncounted retry). It gives a Retry-After time to reach the other
+#: replicas, which takes two heartbeats: one to publish it and one to read it.
 MIN_EARLY_DELAY_S = 2 * HEARTBEAT_S
-#: The minimum delay from a timeout to an early try, because an overloaded receiver may still be processing the request.
+#: The minimum delay from a timeout to an early try (an uncounted retry). An overloaded receiver may still be processing
+#: the request that timed out.
 MIN_TIMEOUT_DELAY_S = 55.0
 
 

@@ -23,8 +23,9 @@ _CONNECTIONS_PER_EXTRA_SOCKET = 16
 class ConnectionBudget:
     """A replica's connection limit (`size`), and what determined it.
 
-    `wanted` is the size without the open file limit, and `files_wanted` is the file limit that this size needs. If
-    `halved` is true, configured destinations and tenant endpoints each get half of the budget, and cannot borrow.
+    `wanted` is what `size` would be if open files were unlimited, and `files_wanted` is the open file limit that
+    `wanted` connections need. If `halved` is true, configured destinations and tenant endpoints each get half of the
+    budget, and neither can use the other's half.
     """
 
     size: int
@@ -105,5 +106,5 @@ def connection_budget(
 
 
 def max_per_destination(size: int) -> int:
-    """Returns the maximum number of connection slots that a single destination can use in a budget of `size`."""
+    """Returns the maximum number of connections that a single destination can use, out of a total of `size`."""
     return size - size // 8

@@ -2,8 +2,8 @@
 
 _FACTOR = 20
 _MAX_PAUSE_S = 30.0
-# Retention pauses 9 times as long as each DELETE took. The pause is shortened if necessary, so that a batch and its
-# pause take at most 90% of the time in which the deleted rows were written.
+# After each DELETE of old rows, the pause is 9 times as long as the DELETE took. To keep up with new rows, the pause is
+# shortened so that DELETE and pause together take at most 90% of the time span that the deleted rows cover.
 _DELETION_FACTOR = 9
 _KEEP_UP_RATIO = 0.9
 

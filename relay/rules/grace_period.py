@@ -25,6 +25,9 @@ def margin_s(grace_s: float) -> float:
 
 
 def shutdown_deadlines(grace_s: float, *, wanted_drain_s: float) -> ShutdownDeadlines:
-    """Caps the drain time so that the margin fits into the grace period. Half of the margin is kept for closing."""
+    """Divides the grace period into draining requests, saving their outcomes and closing connections.
+
+    Draining ends at least `margin_s` before the grace period does. Closing gets half of the rest, up to 5 s.
+    """
     drain_s = min(wanted_drain_s, grace_s - margin_s(grace_s))
     return ShutdownDeadlines(drain_s, grace_s - min(_MAX_MARGIN_S, grace_s - drain_s) / 2)

@@ -15,8 +15,9 @@ DEFAULT_BYTES = 256 * _MIB
 # The baseline memory of a replica with the web server and tracing enabled, before it claims any jobs.
 _BASE_BYTES = 100 * _MIB
 _DATABASE_BYTES = _MIB
-# A destination with a request in flight claims more jobs only while over 2 MiB are free, so a smaller budget would
-# throttle small jobs too. Destinations and endpoints each need this much.
+# The smallest default payload budget. A destination with a request in flight claims more jobs only while over 2 MiB of
+# the budget are free, so a smaller budget would throttle even small jobs. Configured destinations and tenant endpoints
+# each need this much.
 _MINIMUM_BYTES = 8 * _MIB
 _SETTING = "replica.payload_budget_bytes"
 
@@ -39,7 +40,7 @@ def plan_payload_budget(
     databases: int = 0,
     max_connections: int | None = None,
 ) -> PayloadPlan:
-    """Returns the `setting` if there is one, and otherwise the default, lowered as far as `memory_bytes` requires.
+    """Returns the payload budget: `setting` if it is set, or else the default, reduced to fit in `memory_bytes`.
 
     `databases` is 0 for a single database, and `max_connections` is the configured connection budget.
     """
@@ -74,7 +75,8 @@ def plan_payload_budget(
             f"lower it to {largest}, or raise the memory limit to at least {needed(size)}"
         )
     elif largest < min(DEFAULT_BYTES, len(destinations) * _MIB):
-        # With more memory, this warning would apply to most installations that have thousands of destinations.
+        # Warn only if memory is too small for the default budget. Otherwise, most installations with thousands of
+        # destinations would get this warning.
         warning = (
             f"each of the {len(destinations):,} destinations can hold one job beyond {_SETTING}, which does not fit "
             f"in {memory} if payloads approach 1 MiB; if they do, raise the memory limit to at least "
@@ -111,7 +113,10 @@ class _Bodies:
 
 
 def _payload_copies(body: BodyTemplate) -> int:
-    """Returns the maximum number of payload copies in a rendered body. Disjoint paths together count as one copy."""
+    """Returns the maximum number of payload copies in a rendered body.
+
+    Fields that select non-overlapping parts of the payload together count as one copy.
+    """
     fields = [part for part in body.parts if isinstance(part, BodyField)]
     paths = Counter(tuple(field.path) for field in fields if field.path is not None)
     overlaps = (sum(paths[path[:length]] for length in range(len(path) + 1)) for path in paths)

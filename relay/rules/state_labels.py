@@ -23,5 +23,5 @@ _BY_STATUS = {
 
 
 def state_label(status: str, attempts: int = 0) -> Label:
-    """Returns a job's label. It depends only on columns that every view reads, so two views cannot disagree."""
+    """Returns a job's label. It uses only columns that every job listing and page reads, so they all agree."""
     return RETRYING if status == "pending" and attempts else _BY_STATUS[status]

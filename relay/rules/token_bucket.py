@@ -32,7 +32,7 @@ class TokenBucket:
         return math.floor(self._refill(now_s) + _EPSILON)
 
     def wait_s(self, now_s: float) -> float:
-        """Returns the seconds until a token is available, or infinity if the rate is 0 or has expired."""
+        """Returns the seconds until a token is available, or infinity if the rate is 0 or `until_s` has passed."""
         missing = 1.0 - _EPSILON - self._refill(now_s)
         if not self._rate_per_s or now_s >= self._until_s:
             return math.inf

@@ -10,10 +10,10 @@ _COMMAND = re.compile(r"relay ([a-z].*)", re.DOTALL)
 _NEEDS_ESCAPE = re.compile(rb"[^ -~]|[`'\\]")
 # Matches one shell word, as quoted by shlex.quote.
 _WORD = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
-# Commands that never get --database, because they either open no database or help to find the right one.
+# --database is never added to these commands, because they either open no database or help to choose one.
 _NEVER_SCOPED = re.compile(r"(run|portal|status|endpoint -h|migrate --sql|endpoint list)$")
-# Commands that apply the same change to every database. They get no --database if the message comes from a command that
-# ran on all databases.
+# Commands that apply the same change to every database. --database is not added to them if the message that suggests
+# them comes from a command that ran on all databases.
 _ALL_DATABASE_UPDATES = re.compile(r"(sync|pause|resume|endpoint rekey)\b")
 _OTHER_ALL_DATABASE_COMMANDS = re.compile(r"(migrate|check|job list|dead list|timer list|endpoint list)\b")
 
@@ -38,7 +38,10 @@ def scope_to_database(message: str, name: str, *, from_all_databases: bool = Fal
 
 
 def scope_to_databases(message: str, names: Sequence[str]) -> str:
-    """Like `scope_to_database`, for a message about the databases in `names` from a command run on all databases."""
+    """Like `scope_to_database`, for a message from a command that ran on all databases.
+
+    `names` lists the databases that the message is about. If there are several, the option is `--database NAME`.
+    """
     if len(names) == 1:
         return scope_to_database(message, names[0], from_all_databases=True)
     return _add_database_option(message, "NAME", [_ALL_DATABASE_UPDATES, _OTHER_ALL_DATABASE_COMMANDS])

@@ -1,4 +1,4 @@
-"""Adds a warning to advice that could make a copy of a production database send jobs to production receivers."""
+"""Adds a warning to advice that is unsafe in a copy of production, where it could send jobs to real receivers."""
 
 
 def with_copy_warning(advice: str) -> str:

@@ -83,7 +83,7 @@ class _Reader:
                     return Span(start, _scan(text, start)[1], children)
         for step in from_end:
             if -step <= index:
-                yield  # let other tasks run before the element is parsed a second time
+                yield  # an element with a negative index is parsed again, so let other tasks run first
                 children[step] = yield from self.value(last_starts[step], wanted[step])
         return Span(start, match.end(1), children)
 

@@ -41,7 +41,7 @@ class Message(str):
 
 
 class Advice(Message):
-    """A message that consists of a cause and its remedy. Findings show the two separately."""
+    """A message that consists of a cause and its remedy. A `Finding` shows the two separately."""
 
     cause: str
     remedy: str

@@ -9,7 +9,8 @@ from relay.text.durations import parse_duration_s
 
 _UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
-# PostgreSQL stores years that Python cannot represent. These stand for every time before and after Python's range.
+# PostgreSQL stores years that Python cannot represent. These two values replace any time that is before or after
+# Python's range.
 EARLIEST, LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
 
 _MAX_AGE = timedelta(days=36_500)

@@ -154,7 +154,8 @@ class _RenewingAuthenticator:
         began_s = loop.time()
         credential = await self._cache.wait_for_new(until_s, wait)
         if not self._shares_deadline and not isinstance(credential, RequestError):
-            # Use at most half of the remaining wait allowance, to leave time for queuing for a TLS handshake.
+            # Extend the deadline by the time that the credential took. The total extension is limited, so use at most
+            # half of what remains, and keep the rest for waiting in the TLS handshake queue.
             wait.add(max(0.0, min(loop.time() - began_s, wait.remaining_s / 2)))
         return credential
 
@@ -168,7 +169,7 @@ class _RenewingAuthenticator:
 
 
 def _with_headers(headers: Headers, added: dict[str, str]) -> Headers:
-    """Appends `added` to `headers`, and drops the empty placeholder that blocks a job's own Authorization header."""
+    """Appends `added` to `headers`, and drops the empty Authorization header that stops a job from setting one."""
     return [*(header for header in headers if header != AUTHORIZATION_PLACEHOLDER), *added.items()]
 
 

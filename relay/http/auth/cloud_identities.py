@@ -66,7 +66,7 @@ class CloudClients:
         return future
 
     def forget(self, identity: Identity) -> None:
-        """Drops the cached SDK client of `identity`, so that the next call is not blocked by a hanging call's lock."""
+        """Drops the cached SDK client of `identity`, because a hanging call may hold its lock and block later calls."""
         self._clients.pop(_client_key(identity), None)
 
     def keep(self, identities: Iterable[Identity]) -> None:
@@ -118,8 +118,8 @@ def _fetch(client: Any, identity: Identity) -> _FetchResult:
     try:
         if isinstance(identity, AwsIdentity):
             signer = client.signer(identity.service)
-            # No status triggers a renewal: AWS also returns 403 for a missing permission, and botocore would return the
-            # same credentials again.
+            # AWS credentials are never renewed because of a response status. A 403 can also mean a missing permission,
+            # and botocore would return the same credentials again.
             return IssuedCredential(signer, signer.lifetime_s)
         if isinstance(identity, GoogleIdentity):
             token = client.id_token(identity.audience)

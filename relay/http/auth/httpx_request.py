@@ -38,8 +38,8 @@ class JobRequest:
         """Whether a request yielded by the auth flow delivers the job, as opposed to an auxiliary request like a login.
 
         A request with the job's method, origin, path and body matches even without the job's headers, because the
-        receiver would process it. Raises FlowError if the request is the original or has the job's Idempotency-Key, but
-        its method, origin or body differs.
+        receiver would process it. Raises FlowError if the flow changed the method, origin or body of the job's request,
+        which is recognized as the original object or by its Idempotency-Key.
         """
         same_origin = request.url.scheme == self._url.scheme and request.url.netloc == self._url.netloc
         has_same_content = same_origin and request.method == self._job.method and body == self._job.body

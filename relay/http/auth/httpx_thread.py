@@ -49,7 +49,7 @@ def make_auth(factory: AuthFactory, loop: asyncio.AbstractEventLoop | None) -> h
 def _make_in_thread(factory: AuthFactory) -> httpx.Auth | None:
     """Creates the `httpx.Auth` in a new worker thread.
 
-    Returns None if the object overrides `async_auth_flow`. The object is then freed in the thread that created it.
+    If the object is asynchronous (it overrides `async_auth_flow`), frees it in that thread and returns None.
     """
 
     def make() -> httpx.Auth | None:
@@ -168,7 +168,8 @@ class _ThreadedAuth(httpx.Auth):
             flow.close()
 
     def _steps(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
-        # This generator defers the call to the worker thread, because `auth_flow` may block before it returns.
+        # Calling `auth_flow` may itself block. Inside this generator, the call is only made at the first step, which
+        # runs in the worker thread.
         yield from self._worker.auth.auth_flow(request)
 
 
@@ -196,8 +197,8 @@ class _Flow:
             with contextlib.suppress(RuntimeError):  # the event loop has been closed
                 loop.call_soon_threadsafe(finish, request)
 
-        # Steps that handle a response have priority. Queued behind the slow first steps of other jobs, a job that the
-        # receiver has already accepted could miss its deadline and be sent again.
+        # Steps that handle a response run first. If they waited behind the slow first steps of other jobs, a job that
+        # the receiver has already accepted could miss its deadline and be sent again.
         self._worker.add(call, urgent=response is not None)
         try:
             request = await future

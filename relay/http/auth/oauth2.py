@@ -139,7 +139,7 @@ def _parse_body(response: httpx.Response) -> Mapping[str, Any]:
 
 
 def _lifetime_s(expires_in: Any) -> float:
-    """Parses `expires_in`. Returns infinity if it is missing or invalid, or not positive, which means no expiry."""
+    """Parses `expires_in`. Returns infinity (no known expiry) if the value is missing, invalid or not positive."""
     try:
         lifetime_s = float(expires_in)
     except (TypeError, ValueError, OverflowError):

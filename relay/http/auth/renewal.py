@@ -128,7 +128,10 @@ class CredentialCache(Generic[_T]):
         return result.credential
 
     def _back_off(self) -> None:
-        """Delays the next background renewal after a failure. Without a valid credential, requests still fetch one."""
+        """Delays the next background renewal after a failure.
+
+        The delay does not apply to a request that finds no valid credential. Such a request starts a fetch immediately.
+        """
         self._backoff_s = token_renewal.renewal_backoff_s(self._backoff_s)
         self._renew_s = self._loop.time() + self._backoff_s
 

@@ -1,4 +1,4 @@
-"""Limits how often a token that a receiver rejects is replaced. Auth0, for example, may issue only 1,000 a month."""
+"""Limits how often a rejected access token is replaced, because of token quotas such as Auth0's 1,000 a month."""
 
 import math
 

@@ -188,8 +188,8 @@ def authority(url: httpx.URL) -> str:
 async def _connect(addresses: Sequence[str], port: int) -> socket.socket:
     """Tries the addresses in parallel, staggered by `STAGGER_S` (Happy Eyeballs), and returns the first to connect.
 
-    aiohappyeyeballs alternates between IPv6 and IPv4, starting with the family that is listed first, which here is the
-    family of `addresses[0]`. The order within a family is random, to spread connections across a host's addresses.
+    aiohappyeyeballs alternates between IPv6 and IPv4, starting with the family of `addresses[0]`. The order within a
+    family is random, to spread connections across a host's addresses.
     """
     candidates = [
         (socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, port))

@@ -19,11 +19,11 @@ CACHE_TTL_S = 5.0  # how long a successful DNS lookup is cached
 MAX_THREADS = 2_048
 # Caps the number of host names whose last lookup outcome is stored, because tenants can add any number of names.
 _MAX_STORED_OUTCOMES = 100_000
-# A lookup may start only while less than this fraction of the threads is busy. The key is the outcome of the name's
-# last lookup: "refused" means that no thread was available, and None means a new name.
+# A DNS lookup may start only while the fraction of busy threads is below the value given here. The key is the outcome
+# of the host name's last lookup: "refused" if no thread was available, and None if the name is new.
 _THREAD_FRACTIONS: dict[_LookupOutcome | None, float] = {"found": 1.0, "refused": 7 / 8, None: 7 / 8, "failed": 1 / 2}
-# New names may exceed their share of the threads up to this fraction, at a limited rate. A burst of names whose lookups
-# hang therefore cannot take all these spare threads, and some remain for new names that arrive later.
+# Beyond the limit in `_THREAD_FRACTIONS`, a new host name may still start a lookup until this fraction of the threads
+# is busy. Such lookups are rate limited, so that a burst of hanging lookups leaves threads for later new names.
 _OVERFLOW_FRACTION = 15 / 16
 _OVERFLOW_PER_S, _OVERFLOW_BURST = 2.0, 8
 
@@ -32,11 +32,11 @@ class Resolver:
     """A caching DNS resolver. Concurrent callers share one lookup per name, and results are cached for `CACHE_TTL_S`.
 
     Each lookup has its own thread, so a hanging lookup does not delay other names. At most `threads` lookups run
-    concurrently, capped at `MAX_THREADS`. Lookups cannot be cancelled, so some threads are reserved for names whose
-    last lookup did not fail, and a smaller reserve for names whose last lookup succeeded.
+    concurrently, capped at `MAX_THREADS`. Lookups cannot be cancelled, so names whose last lookup failed may use only
+    half of the threads, and the last few threads are reserved for names whose last lookup succeeded.
 
-    If `all_families` is true, results include address families that this machine has no address in, because a proxy
-    makes the connection.
+    If `all_families` is true, results include IPv4 and IPv6 addresses even if this machine can use only one of the two.
+    This is for connections that a proxy makes.
     """
 
     def __init__(self, threads: int, *, all_families: bool = False) -> None:

@@ -21,8 +21,8 @@ from relay.model.endpoints import EndpointPolicy, EndpointProxy, ProxyFailure
 from relay.rules.connection_budget import MAX_CONNECTIONS
 from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE
 
-# A proxy health check starts when connecting takes longer than this. Waiting for the connect timeout instead would miss
-# a proxy outage that has ended by then.
+# A proxy health check starts when connecting takes longer than this. If the check waited for the connect timeout, a
+# short proxy outage could be over before the check runs.
 _SLOW_CONNECT_S = 1.0
 # Resolver threads reserved for the host names of the proxy and of its health check URL.
 _PROXY_RESOLVER_THREADS = 8

@@ -143,8 +143,8 @@ class ProxyDialer(Dialer):
                 task.cancel()
                 if (tunnel := _tunnel_if_open(task)) and tunnel is not winner:
                     tunnel.transport.abort()
-        # If no tunnel opened, an exception from any task takes precedence over a rejection, because that task's address
-        # might have been reachable.
+        # If no tunnel opened, raise any task's exception rather than return the proxy's rejection of another address.
+        # The address whose task raised might have been reachable.
         return winner or [task.result() for task in tasks][-1]
 
     async def _open_tunnel(self, target: str, wait: CpuWait) -> Tunnel | TunnelRejection:

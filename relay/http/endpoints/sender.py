@@ -6,8 +6,8 @@ from relay.http.sender import PreparedDestination, Sender, route_key
 from relay.model.destination import Destination
 from relay.model.endpoints import ProxyFailure, url_origin
 
-# The transport cache holds this many entries more than the connection budget. An evicted host's URL has to be parsed
-# again on its next use.
+# The size of the cache of per-host transports is the connection limit plus this number. After a transport is evicted,
+# the next request to its host has to parse the URL again.
 _EXTRA_TRANSPORTS = 1_024
 
 

@@ -12,8 +12,8 @@ from typing import TypeVar
 from relay.errors import ShortageError
 from relay.model.destination import Destination
 
-# Caps an attempt's total wait. The request is signed before it waits, and receivers reject signatures that are more
-# than a few minutes old.
+# Caps the total time that an attempt waits for local CPU time. The request is signed before it waits, and receivers
+# reject signatures that are more than a few minutes old.
 MAX_WAIT_S = 30.0
 # Minimum interval between deadline checks while an attempt is waiting for the CPU.
 _RECHECK_INTERVAL_S = 0.05
@@ -22,7 +22,7 @@ _T = TypeVar("_T")
 
 
 class CpuWait:
-    """A stopwatch for the time that one attempt waits for local CPU time, with an allowance of `max_s` seconds.
+    """Measures how long one attempt waits for local CPU time. The attempt may wait at most `max_s` seconds in total.
 
     `due_s` is when the attempt's job became due, which affects its position in the TLS handshake queue.
     """
@@ -51,7 +51,7 @@ class CpuWait:
 
     @property
     def remaining_s(self) -> float:
-        """The unused wait allowance. Negative once the allowance is exceeded."""
+        """How much longer the attempt may wait for CPU time. Negative once the limit is exceeded."""
         return max(0.0, min(self._max_s, MAX_WAIT_S)) - self.spent_s
 
     def begin(self) -> None:
@@ -67,7 +67,7 @@ class CpuWait:
         self._ended_s += seconds
 
     def raise_if_exceeded(self) -> None:
-        """Raises ShortageError if the total wait exceeds the allowance."""
+        """Raises ShortageError if the attempt has waited for CPU time longer than its limit."""
         if self.remaining_s < 0:
             raise ShortageError("CPU time")
 

@@ -61,7 +61,7 @@ def raise_if_no_port(error: OSError, addresses: Sequence[str], port: int) -> Non
     """Raises ShortageError if connecting to one of `addresses` failed because all ephemeral ports are in use.
 
     EADDRNOTAVAIL can also mean that this machine has no suitable source address, for example if IPv6 is disabled. Such
-    failures are not counted.
+    a failure does not raise ShortageError.
     """
     failures = len(addresses) if error.errno == errno.EADDRNOTAVAIL else _count_failures(error, errno.EADDRNOTAVAIL)
     if failures and failures > sum(_has_no_source_address(address, port) for address in addresses):

@@ -8,14 +8,14 @@ hang.
 from relay.rules.token_bucket import TokenBucket
 
 MAX_PER_ITERATION = 8
-# An event loop iteration may run one additional handshake for each stretch of other work that took as long as this many
-# handshakes. Otherwise a backlog on established connections would starve new connections.
+# A busy event loop runs more handshakes per iteration: one more for every 4 handshakes' worth of time that it spent on
+# other work. Otherwise a backlog on established connections would starve new connections.
 _OTHER_WORK_RATIO = 4
 # The cost of a handshake is an exponential moving average. Samples are capped, so that a process that is suspended
 # during a handshake does not distort the average.
 _INITIAL_COST_S, _MAX_COST_S, _WEIGHT = 0.002, 0.05, 1 / 8
-# The admission rate is halved when 4 handshake steps are queued. It is slowed by at most a factor of 8, so that the
-# first connection of another destination or tenant is still admitted.
+# The rate of new connections is halved when 4 handshake steps (calls into OpenSSL) are queued. The rate drops by at
+# most a factor of 8, so that another destination or tenant can still open its first connection.
 _STEPS_TO_HALVE, _MAX_SLOWDOWN = 4, 8
 
 
@@ -31,7 +31,7 @@ class HandshakeRateLimiter:
         self._cost_s += _WEIGHT * (min(took_s, _MAX_COST_S) - self._cost_s)
 
     def iteration_quota(self, other_work_s: float) -> int:
-        """Returns how many connections to admit, and how many handshake steps to run, in one event loop iteration.
+        """Returns the limit per event loop iteration, which applies both to new connections and to handshake steps.
 
         `other_work_s` is the time that the event loop has spent on other work since the previous batch.
         """

@@ -1,8 +1,8 @@
 """Keeps TLS handshakes, which each cost as much CPU time as 10 to 50 deliveries, from starving the event loop.
 
-A *step* is one call into OpenSSL that advances a handshake. An event loop iteration usually admits one new connection
-and runs one step. Connections are admitted no faster than steps are run, so most of the queuing happens before a socket
-is opened, when the receiver cannot time out yet.
+A *step* is one call into OpenSSL that advances a handshake. An event loop iteration usually lets one request open a
+connection, and runs one step. Connections are opened no faster than steps are run. Requests therefore do most of their
+waiting before they connect, while the receiver cannot time them out.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class HandshakeScheduler:
 
         If `waiter` is given a result first, such as a connection that has become idle, returns that result instead.
 
-        Raises ShortageError if the allowance of `wait` runs out, and UnsentError at shutdown.
+        Raises ShortageError after `wait.remaining_s` seconds, and UnsentError at shutdown.
         """
         self._waiters.add(wait.owner, waiter, wait.due_s)
         self._serve(other_work_s=0.0)

@@ -1,9 +1,9 @@
 """A fair queue for TLS handshakes: owners (destinations or tenants) take turns, however many entries each has.
 
 After its turn, an owner moves to the back of the queue. An event that fans out to all tenants adds thousands of owners,
-and a later event would have to wait for all of them. Every second turn therefore goes to the owner with the newest job,
-among the owners that have had fewer than `PRIORITY_TURNS` turns since they joined the queue. Other owners wait at most
-twice as long as in plain round robin.
+and a later event would have to wait for all of them. Every other turn is therefore a *priority turn*, which goes to the
+owner with the newest job. An owner is eligible only until it has had `PRIORITY_TURNS` turns of either kind since
+joining the queue. Other owners wait at most twice as long as in plain round robin.
 """
 
 from collections import OrderedDict
@@ -21,7 +21,7 @@ class RoundRobinQueue(Generic[_Entry]):
     def __init__(self) -> None:
         self._owners: OrderedDict[str, OrderedDict[_Entry, None]] = OrderedDict()
         self._turn_counts: dict[str, int] = {}
-        # The due time of each owner's newest job. Contains only owners that are still eligible for priority turns.
+        # The due time of the newest job of each owner (destination or tenant) that may still be served out of order.
         self._newest_s: dict[str, float] = {}
         self._next_is_priority = False
         self._length = 0

@@ -193,9 +193,9 @@ def _effective_addresses(ip: _Address) -> tuple[_Address, ...]:
 def _nat64_candidates(ip: IPv6Address) -> tuple[IPv4Address, ...]:
     """Returns the IPv4 addresses that a local-use NAT64 address may embed, one per possible prefix length.
 
-    Only the NAT64 gateway has the actual prefix length. Gateways ignore the bits after the embedded address, so those
-    bits do not reveal the length either. A wrong length usually yields an address in 0.0.0.0/8. That range and
-    multicast addresses cannot be connected to, so they are returned only if there is no other candidate.
+    Only the NAT64 gateway knows the actual prefix length. Gateways ignore the bits after the embedded address, so those
+    bits do not reveal the length either. A wrong length usually yields an address in 0.0.0.0/8. No connection is
+    possible to that range or to a multicast address, so such candidates are returned only if there are no others.
     """
     packed = ip.packed[:8] + ip.packed[9:]  # bits 64 to 71 are never part of the address
     starts = (length // 8 - (length > 64) for length in _LOCAL_NAT64_LENGTHS)

@@ -17,7 +17,8 @@ from relay.text.times import format_duration
 
 # The interval between counts is this multiple of a count's duration, so counting takes 2% of the time.
 _PERIOD_FACTOR = 50
-# A count is stale at this age, plus an allowance for slow counts. An idle replica refreshes it about once a minute.
+# The stored job counts are stale at this age, or later if counting is slow. An idle replica refreshes them about once a
+# minute.
 _MAX_COUNT_AGE_S = 90.0
 T = TypeVar("T")
 
@@ -29,14 +30,16 @@ _MAX_LIMITING_LANES = 16
 _WINDOW_S, _MIN_WINDOW_S = 60.0, 2.0
 # A backlog that can be delivered within this time is normal work in progress, and its trend is only noise.
 _SMALL_BACKLOG_S = 10.0
-# Up to this many jobs do not count as a growing backlog. Their retry time is a better estimate of the drain time.
+# A backlog of at most this many jobs is never treated as growing, because the time of the jobs' retries gives a better
+# estimate of the drain time.
 _MIN_TREND_JOBS = 10
 
 
 class BlockedLanes(NamedTuple):
-    """Totals for the lanes that are blocked for one reason.
+    """Totals for the lanes (per-entity job queues) that are blocked for the same reason.
 
-    `behind` counts the jobs that wait behind the first job of their lane. `age_s` is the age of the oldest first job.
+    `behind` counts the jobs that wait behind the first job of their lane. `age_s` is the age of the oldest job that is
+    first in one of these lanes.
     """
 
     lanes: int
@@ -54,36 +57,40 @@ class JobCounts:
     running: int = 0
     blocked: int = 0
     dead: int = 0
-    #: The number of lanes blocked by a dead letter.
+    #: The number of entities whose jobs are blocked by a dead letter.
     standing_lanes: int = 0
     unrouted: int = 0
     due_retries: int = 0
     due_early: int = 0
     postponed: int = 0
-    #: The number of jobs that wait for an earlier job of their lane.
+    #: The number of jobs that wait for an earlier job of the same entity.
     behind: int = 0
     #: How many of the `behind` jobs wait for a dead letter or a scheduled job.
     stuck: int = 0
     retry_in_s: float | None = None
     next_retry_in_s: float | None = None
-    #: The backlog without scheduled and `stuck` jobs.
+    #: The number of unfinished jobs, excluding `stuck` jobs and jobs that a producer scheduled for later.
     sendable: int = 0
     late_s: float | None = None
     #: How late the oldest `sendable` job is.
     overdue_s: float | None = None
-    #: Like `overdue_s`, but without time spent behind a dead letter that was later redriven.
+    #: Like `overdue_s`, but excludes the time that a job was blocked by a dead letter that has since been redriven.
     free_s: float | None = None
-    #: The longest wait of a sendable job that is more urgent than priority 3. None unless priority 3 jobs are due.
+    #: The longest wait of a sendable job with priority 0 to 2. None unless jobs with priority 3 (bulk) are also due.
     urgent_s: float | None = None
-    #: The delay of the most delayed unblocked lane that has multiple jobs, and the id of that lane's last job.
+    #: Among entities that have several jobs and are making progress, `queued_s` is the longest delay. `queued_id` is
+    #: the last job of the entity with that delay.
     queued_s: float | None = None
     queued_id: int | None = None
     longest: int = 0
-    #: The lengths of the longest lanes, if they are few enough to determine the drain time.
+    #: The job counts of the entities with the most jobs. Empty unless these entities are few enough to limit
+    #: throughput.
     busy: Sequence[int] = ()
-    #: Maps each reason why lanes wait to the fields of a `BlockedLanes`.
+    #: Totals for entities with queued jobs, keyed by the state of the entity's first job, such as `dead` or `backoff`.
+    #: Each value contains the fields of a `BlockedLanes`.
     held: Mapping[str, Sequence[float]] = field(default_factory=dict)
-    #: One job id from the most delayed lane for each reason in `held`, and one from each `busy` lane.
+    #: Example job ids: for each key of `held`, a job of the most delayed entity, and then a job of each entity in
+    #: `busy`.
     lane_ids: Sequence[int] = ()
     failing_id: int | None = None
     death_id: int | None = None
@@ -103,7 +110,10 @@ class JobCounts:
 
 
 class TrendPoint(NamedTuple):
-    """An earlier count, kept to compute trends: its Unix time, and (`sendable`, `longest`) for each destination."""
+    """An earlier job count, kept to compute trends.
+
+    `at_s` is its Unix time. `sizes` maps each destination to its `JobCounts.sendable` and `JobCounts.longest`.
+    """
 
     at_s: float
     sizes: Mapping[str, Sequence[int]]
@@ -174,8 +184,8 @@ def _sendable_eta(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
     jobs = outlook.waiting - outlook.stuck
     is_growing = (change_per_s or 0.0) > 0 and jobs > max(_MIN_TREND_JOBS, _SMALL_BACKLOG_S * per_s)
     if retry_s and retry_s >= (ends_in_s or 0.0) and not is_growing:
-        # A successful delivery can expedite other jobs' retries, but cannot shorten a circuit breaker or Retry-After
-        # wait.
+        # A job's retry can come sooner than planned, if another job is delivered. A circuit breaker or Retry-After wait
+        # cannot be shortened that way, so the two cases get different texts.
         when = _format_estimate(retry_s)
         is_job_retry = retry_s == outlook.retry_in_s
         return DrainEta(
@@ -193,7 +203,7 @@ def _sendable_eta(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
 
 
 def describe_next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:
-    """Describes when the destination's next request is due, or returns None if unknown. A new job may go sooner."""
+    """Describes when the destination's next request is due, or returns None if unknown. New jobs may be sent sooner."""
     due_in_s = 0.0 if has_due else outlook.next_retry_in_s if outlook else None
     if due_in_s is None:
         return None
@@ -208,7 +218,7 @@ def _format_estimate(seconds: float) -> str:
 
 
 def urgent_age_s(count: JobCounts, per_s: float) -> float | None:
-    """Returns the longest wait of higher-priority jobs while a priority 3 backlog is draining, or else None.
+    """Returns the longest wait of jobs with priority 0 to 2 while a backlog of priority 3 jobs drains, or else None.
 
     A backlog also shrinks when jobs expire or become dead letters, so the delivery rate `per_s` must be positive too.
     """
@@ -217,18 +227,18 @@ def urgent_age_s(count: JobCounts, per_s: float) -> float | None:
 
 
 def limiting_lanes(lanes: Sequence[T]) -> Sequence[T]:
-    """Returns the busy lanes if they are few enough to limit throughput, or else an empty sequence."""
+    """Returns `lanes` (long per-entity queues) if they are few enough to limit throughput, or else an empty tuple."""
     return lanes if len(lanes) <= _MAX_LIMITING_LANES else ()
 
 
 def baseline(points: Sequence[TrendPoint], now_s: float) -> TrendPoint | None:
-    """Returns the point to measure the trend from: the oldest point in the window, or else the newest before it."""
+    """Returns the earlier count to measure the trend from: the oldest within `_WINDOW_S`, or else the newest."""
     usable = [point for point in points if now_s - point.at_s >= _MIN_WINDOW_S]
     return next((point for point in usable if now_s - point.at_s <= _WINDOW_S), usable[-1] if usable else None)
 
 
 def append_point(points: Sequence[TrendPoint], new: TrendPoint) -> list[TrendPoint]:
-    """Drops points outside the trend window, and appends `new` unless it is too close to the previous point."""
+    """Drops counts older than `_WINDOW_S`, and appends `new` unless it is within `_MIN_WINDOW_S` of the last count."""
     kept = [point for point in points if 0 <= new.at_s - point.at_s <= _WINDOW_S]
     return kept if kept and new.at_s - kept[-1].at_s < _MIN_WINDOW_S else [*kept, new]
 
@@ -265,10 +275,11 @@ def build_outlook(count: JobCounts, jobs: int, *, is_sending: bool, attempt_s: f
 
 
 def _longest_lane_drain_time_s(count: JobCounts, attempt_s: float | None) -> float | None:
-    """Estimates the time needed to drain the longest lane.
+    """Estimates the time needed to drain the longest lane (one entity's job queue).
 
-    While other jobs fill the slots, each job of the lane queues behind them. Extrapolating the lane's current rate
-    could then predict days for work that takes minutes once the other jobs are delivered.
+    While other entities' jobs use up the destination's concurrency, each job of this lane has to queue behind them.
+    Extrapolating the lane's current rate could then predict days for work that takes minutes once the other jobs are
+    delivered.
     """
     at_current_rate_s = _drain_time_s(count.longest, count.longest_change_per_s)
     others_s = _drain_time_s(count.sendable - sum(count.busy), count.change_per_s)
@@ -295,11 +306,11 @@ class BacklogCount:
     earlier: Sequence[TrendPoint] = ()
     #: The duration of the previous count.
     took_before_s: float = 0.0
-    #: The number of lanes whose first job is `blocked` although no job precedes it, if known.
+    #: The number of entities whose first job is `blocked` although no running job will unblock it, or None if unknown.
     stranded: int | None = None
-    #: A token that changes when the job table changes (backlog_lock.sql), which makes the count outdated.
+    #: A value that changes whenever the job table changes (backlog_lock.sql). If it differs, this count is outdated.
     stamp: str | None = None
-    #: The Unix time at which the next pending job becomes due, which makes the count outdated.
+    #: The Unix time at which the next pending job becomes due. From then on, this count is outdated.
     changes_at_s: float | None = None
     #: The Unix time at which a replica was last known to be working on the next count.
     counting_at_s: float | None = None
@@ -381,6 +392,6 @@ def _advance_times(counts: JobCounts, elapsed_s: float) -> JobCounts:
         overdue_s=plus(counts.overdue_s, elapsed_s),
         free_s=plus(counts.free_s, elapsed_s),
         queued_s=plus(counts.queued_s, elapsed_s),
-        # The age of a lane is 0 while its first job is scheduled for later.
+        # An age of 0 stays 0, because it means that the entity's first job is scheduled for later.
         held={why: (lanes, behind, age_s and age_s + elapsed_s) for why, (lanes, behind, age_s) in counts.held.items()},
     )

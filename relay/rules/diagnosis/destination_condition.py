@@ -20,8 +20,8 @@ _LIMIT_MESSAGES: Mapping[LimitKind, str] = {
 }
 #: The status text for a due job in a sleeping database, to which no replica is connected.
 WAITS_FOR_VISIT = "waits for the next visit or wake request"
-# An overloaded receiver causes occasional breaker or Retry-After waits. Waits shorter than this are reported as
-# throttling, not as a stop.
+# An overloaded receiver causes occasional circuit breaker or Retry-After waits. A wait shorter than this is reported as
+# throttling rather than as stopped deliveries.
 _BRIEF_WAIT_S = 5.0
 
 
@@ -64,7 +64,10 @@ class Condition:
 
 
 def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s: float) -> Condition:
-    """Aggregates the states published in outbox.replica. `replicas` also counts healthy replicas with no state."""
+    """Aggregates the states that replicas have published for a destination in outbox.replica.
+
+    `replicas` can exceed the number of states, because a replica publishes no state for a healthy destination.
+    """
     states = [DestinationState.from_json(stored) for stored in published]
     worst = max((state.breaker for state in states), key=BREAKER_STATUSES.index, default=NORMAL.breaker)
     affected = [state for state in states if state.breaker == worst != "closed"]

@@ -3,10 +3,11 @@
 Anyone who can read a fingerprint can test guesses against it. Fingerprints are therefore salted scrypt hashes, so each
 guess costs 16 MB of memory and as much time as computing the fingerprint.
 
-Headers and `auth` are not compared, because each replica may have its own token. However, the URL fingerprint includes
-the cloud provider of an identity, and whether the destination uses `httpx.auth`, `success_when`, or bodies, `when` or
-`query` in `requests`. A replica that cannot load such a setting and runs without it is therefore reported, whatever its
-version.
+Headers and the credentials in `auth` are not compared, because each replica may have its own token.
+
+The URL fingerprint also covers the cloud provider in `auth`, and which of these features the destination uses:
+`httpx.auth`, `success_when`, templated request bodies, and `when` or `query` in `requests`. A replica of any version is
+therefore reported if it cannot load one of these settings and runs without it.
 """
 
 import hashlib

@@ -1,6 +1,7 @@
 """Decides when an incident opens (`relay.job.delayed`) and when it closes (`relay.job.recovered`).
 
-Each check of the findings gives one observation per subject:
+An *incident* is a lasting problem (a finding) of one *subject*, such as a destination or a captured table. Each check
+for problems gives one observation per subject:
 
 | Observation                    | No incident | Pending incident                    | Open incident                   |
 |--------------------------------|-------------|-------------------------------------|---------------------------------|
@@ -19,16 +20,16 @@ from typing import Literal, NamedTuple
 
 from relay.model.finding import Finding
 
-# An incident closes after `after_s` without a finding. That quiet period is capped here, so that a high threshold does
-# not delay the recovery event by hours.
+# An incident closes once its problem has been absent for `after_s`. That quiet period is capped here, so that a large
+# `after_s` does not delay the recovery event by hours.
 _MAX_QUIET_S = 300.0
-#: The maximum interval between checks of a sleeping database that has an incident to follow up, if periodic checks are
-#: enabled.
+#: A sleeping database with a pending or open incident is checked at least this often, unless periodic checks are
+#: disabled.
 RECHECK_S = 300.0
 
 
 class BacklogSample(NamedTuple):
-    """The number of late jobs for a destination that is still delivering. `is_shrinking` covers about a minute."""
+    """The backlog size of a destination that is late but still delivering, and its trend over about the last minute."""
 
     jobs: int
     counted_s: float
@@ -37,7 +38,7 @@ class BacklogSample(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A finding that can open an incident. If `backlog` is set, no incident opens while the backlog is shrinking."""
+    """A diagnosed problem that can open an incident. If `backlog` is set, none opens while the backlog is shrinking."""
 
     finding: Finding
     backlog: BacklogSample | None = None
@@ -53,7 +54,7 @@ Observation = Problem | Waiting | None
 
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """The stored incident state of one subject, which is pending until `is_open` is true.
+    """The stored incident of one subject, such as a destination. The incident is pending until `is_open` is true.
 
     New fields need defaults, so that previously stored states can still be loaded.
     """
@@ -61,13 +62,13 @@ class Incident:
     destination: str | None
     code: str
     after_s: float
-    #: The first and the latest observation of the problem while the incident was pending.
+    #: When the problem was first (`since_s`) and last (`seen_s`) observed before the incident opened.
     since_s: float
     seen_s: float
     is_open: bool = False
-    #: When the finding of an open incident disappeared, or None if the finding is still present.
+    #: When the problem of an open incident disappeared, or None if the problem is still present.
     clear_since_s: float | None = None
-    #: The backlog size at `since_s`, followed by the size and time of the latest count.
+    #: `lowest_jobs` is the backlog size at `since_s`. `jobs` is the latest backlog size, counted at `counted_s`.
     lowest_jobs: int | None = None
     jobs: int = 0
     counted_s: float = 0.0
@@ -85,14 +86,14 @@ class Incident:
 
 
 class Decision(NamedTuple):
-    """The subject's next state, and the event to send."""
+    """The updated incident (None if there is none), and the event to send."""
 
     incident: Incident | None
     event: Literal["delayed", "recovered"] | None = None
 
 
 def decide(incident: Incident | None, observation: Observation, *, now_s: float, after_s: float) -> Decision:
-    """Applies one observation to a subject. `after_s` is the subject's `failing_after_s`."""
+    """Updates an incident with the result of one check. `after_s` is the `failing_after_s` setting that applies."""
     if incident is None:
         return Decision(_start(observation, now_s, after_s) if isinstance(observation, Problem) else None)
     # `since_s` can be in the future if the clock was set back, so clamp it to the current time.
@@ -101,14 +102,15 @@ def decide(incident: Incident | None, observation: Observation, *, now_s: float,
         return _while_open(incident, observation, now_s)
     if isinstance(observation, Problem):
         return _while_pending(incident, observation, now_s)
-    # With little other traffic, a failing topic alternates between `jobs_failing` and `destination_failing`. Neither
-    # would ever be reported if each change restarted the wait.
+    # Keep the pending incident for up to `after_s` while the observation is `Waiting`. If one topic fails and there is
+    # little other traffic, the diagnosis alternates between `jobs_failing` (a `Problem`) and `destination_failing`
+    # (`Waiting`). Neither would ever be reported if each change restarted the wait.
     is_kept = observation is not None and now_s - incident.seen_s < after_s
     return Decision(incident if is_kept else None)
 
 
 def next_check_s(incidents: Iterable[Incident], now_s: float) -> float:
-    """Returns the earliest deadline that is still ahead, at most `RECHECK_S` from now."""
+    """Returns the time of the next check: when an incident may next open or close, but at most `RECHECK_S` from now."""
     deadlines = [now_s + incident.after_s if incident.is_due(now_s) else incident.deadline_s for incident in incidents]
     return min([now_s + RECHECK_S, *filter(None, deadlines)])
 

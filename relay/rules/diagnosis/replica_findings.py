@@ -8,12 +8,14 @@ from relay.model.finding import Finding, FindingCode, make_finding
 from relay.text.copy_advice import with_copy_warning
 from relay.text.escaping import printable
 
-#: The key under which these findings are stored in a replica's `state`. It cannot collide with a destination name.
+#: The key under which a replica stores its own problems in its `state` column. The other keys are destination names,
+#: which cannot collide with this key.
 REPLICA_KEY = "(replica)"
-#: The subject of the findings about the list of databases.
+#: The `Finding.subject` of problems with the list of databases to serve (the `databases.listed` setting).
 LIST_SUBJECT = "databases.listed"
 _MAX_CAUSE_LENGTH = 500
-# A database list error counts as persistent after this long. A restart or failover of the list's server takes less.
+# An error in the list of databases counts as persistent after this long. A restart or failover of the server that
+# stores the list takes less time.
 _LIST_ERROR_GRACE_S = 300.0
 _SUBJECTS: Mapping[FindingCode, str] = {
     "configuration_refused": "configuration",
@@ -52,9 +54,10 @@ class ReplicaFindings:
         return [{"code": code, "cause": cause, "since": since} for code, (cause, since) in self._causes.items()]
 
     def for_visits(self, now_epoch_s: float) -> list[dict[str, object]]:
-        """Returns the findings to store in a sleeping database during a periodic check (a visit).
+        """Returns the problems that this replica stores in a sleeping database during a periodic check (a visit).
 
-        A recent database list error is omitted, because the stored finding would remain long after a brief error ended.
+        A recent error in the list of databases is omitted. The error may be brief, and the stored copy would remain
+        long after it has ended.
         """
         list_error = self._causes.get("database_list_faulty")
         is_new = list_error is not None and now_epoch_s - list_error[1] < _LIST_ERROR_GRACE_S

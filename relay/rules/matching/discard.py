@@ -40,8 +40,8 @@ def check_expiry(job: Job, destination: Destination, now_s: float) -> Discard | 
     """Returns a Discard if a claimed job has expired by the monotonic time `now_s`, otherwise None.
 
     The job's monotonic expiry time is never later than its expiry time in the database, so an expired job is never
-    sent. It can be too early by the duration of the claim query. In that case, the statement that records the outcome
-    releases the job instead of discarding it.
+    sent. The monotonic time can be too early by the duration of the claim query. If the job has not yet expired in the
+    database, the statement that records the outcome returns it to the queue instead of discarding it.
     """
     if now_s >= expires_s(job, destination):
         return Discard(job.id, job.destination, job.entity_key, "expired", max_age_s=destination.max_age_s)
@@ -93,9 +93,9 @@ def _discard_reason(
         return "expired"
     if job.id in rejected:
         return "filtered"
-    # Keep a job that holds its entity's position in the destination's queue, because its successor would start at the
-    # back. An entity that changes faster than the queue drains would then never be sent. Such a job is instead
-    # superseded after it has been claimed.
+    # Do not supersede an entity's first job while it waits in the destination's queue, because the next job would start
+    # at the back of that queue. An entity that changes faster than the queue drains would then never be sent. The first
+    # job is instead superseded after it has been claimed.
     if successor is None or job.holds_position:
         return None
     is_same_kind = (successor.topic, successor.tenant) == (job.topic, job.tenant)

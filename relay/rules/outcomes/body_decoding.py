@@ -56,7 +56,8 @@ def decode_body(body: bytes, content_type: str) -> DecodedBody:
     declared = [] if body.startswith(codecs.BOM_UTF8) else _declared_codecs(body, content_type)
     if "iso2022_jp" in declared and (decoded := _exact_result(_decode_strict(body, "iso2022_jp"))):
         return decoded  # ISO-2022-JP uses only ASCII bytes, so it would be mistaken for UTF-8
-    # Servers often declare a default charset for UTF-8, and text in another charset is rarely valid UTF-8.
+    # Try UTF-8 before the declared charset. Servers often declare their default charset although the body is UTF-8, and
+    # text in another charset is rarely valid UTF-8.
     if (text := _decode_strict(body, "utf_8")) is not None:
         # UTF-16 can look like ASCII, however: a Cyrillic letter, for example, is two ASCII bytes. So for an all-ASCII
         # body, also try the declared charsets.
@@ -74,8 +75,8 @@ def _without_terminator(body: bytes, declared: str | None) -> bytes:
 
 def _declared_codecs(body: bytes, content_type: str) -> list[str]:
     match = _DECLARATION.search(body, 0, _DECLARATION_BYTES)
-    # Ignore an inline UTF-16 declaration, which .NET often writes: a body in which it is readable as ASCII is not
-    # UTF-16.
+    # Ignore a UTF-16 declaration inside the body, which .NET often writes. The declaration was found by reading the
+    # body as ASCII, so the body cannot be UTF-16.
     inline = charset_codec(match[1].decode()) if match else None
     candidates = header_codec(content_type), None if inline and inline.startswith("utf_16") else inline
     return list(filter(None, candidates))

@@ -34,10 +34,10 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
     body = redact(response.body, redactions)
     codec = header_codec(response.headers.get("content-type", ""))
     # Servers often declare a default charset although the body is UTF-8. Text in another charset is rarely valid UTF-8,
-    # so keep a body that is.
+    # so a body that is valid UTF-8 is not converted.
     if codec is None or (b"\0" not in body and _try_decode(body, "utf_8") is not None):
         return body
-    if codec.startswith("utf_16") and body != response.body:  # the inserted placeholder is not UTF-16
+    if codec.startswith("utf_16") and body != response.body:  # redaction inserted text that is not UTF-16
         return body
     text = _try_decode(body, codec)
     return body if text is None else redact(text.encode(), redactions)

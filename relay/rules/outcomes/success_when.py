@@ -83,7 +83,8 @@ def _evaluate_condition(condition: Condition, body: DecodedBody) -> bool | None:
     if body.is_exact:
         return primary_result
     if isinstance(condition, Contains) and body.preserves_ascii:
-        # A body without "chec" does not contain "échec" in any charset.
+        # The ASCII parts of the substring decode reliably, so a missing part rules out a match. For example, a body
+        # without "chec" cannot contain "échec".
         ascii_parts = _ASCII_RUN.findall(condition.substring)
         return None if all(part in body.texts[0] for part in ascii_parts) else False
     return None

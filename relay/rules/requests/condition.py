@@ -1,7 +1,8 @@
 """Evaluates the `when` condition of a request template, to choose between the template and its `otherwise` request.
 
 `otherwise` usually deletes a document, so `when` is stricter than a destination's `filter`: a comparison with a missing
-value is an error rather than false. If it were false, renaming a column would delete every row that changes afterward.
+value is an error rather than false. If it were false, then after a column is renamed, every row change would delete
+that row's document.
 """
 
 from relay.model.delivery import ErrorClass, RequestError

@@ -246,7 +246,7 @@ def _percent_encode(text: str) -> str:
 
 
 def _reject_unsafe(headers: list[tuple[str, str]]) -> None:
-    """Raise ValueError if a header contains a line break or other unsafe character. Backs up earlier validation."""
+    """Raise ValueError if a header has a line break or other unsafe character that earlier validation missed."""
     if not is_safe("".join(chain.from_iterable(headers))):
         name = next(name for name, value in headers if not is_safe(name + value))
         raise ValueError(f"header {name!r} contains a character that cannot be sent in a header")

@@ -27,7 +27,7 @@ _FIELD = re.compile(r"\{([^{}]*)\}")
 _LITERAL = re.compile(r"(?:[A-Za-z0-9._~!$&'()*+,;=:@/-]|%[0-9A-Fa-f]{2})*")  # RFC 3986, section 3.3
 # Matches a `.` or `..` path segment. Windows servers also treat a backslash as a separator.
 _DOT_SEGMENT = re.compile(r"(?:\A|[/\\])\.\.?(?:\Z|[/\\])")
-#: By template field: the explanation that error messages give if a job has no value for the field.
+#: Maps each template field to the error text for a job that has no value for that field.
 MISSING_REASONS = {
     "entity_key": "the job has no entity key",
     "entity_id": "the job has no entity key with a colon",

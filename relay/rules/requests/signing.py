@@ -133,7 +133,7 @@ def _hmac_prototype(key: bytes) -> hmac.HMAC:
 
 
 def _sign_ed25519(key: PrivateKey, signed: bytes) -> str:
-    """Return ed25519 signatures in both the `v2a` format and the older `v1a`, the only one many receivers support."""
+    """Return ed25519 signatures in the `v2a` and older `v1a` formats, because many receivers support only `v1a`."""
     from nacl.bindings import crypto_sign  # noqa: PLC0415 - optional dependency
 
     digest = hashlib.sha256(f"{key.endpoint_id}.".encode() + signed).digest()
