@@ -265,7 +265,7 @@ async def test_jobs_omitted_from_a_watermark_are_still_counted_reclaimed_and_rep
     sampler: Sampler, pool: Database, store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 2)
-    monkeypatch.setattr(sweep, "_FULL_SCAN_INTERVAL_FACTOR", math.inf)
+    monkeypatch.setattr(sweep, "_FULL_PASS_FACTOR", math.inf)
     stranded = await jobs.add("e", status="blocked")
     await jobs.add_many(3, None, "b")
     beyond = await jobs.add()
