@@ -14,8 +14,8 @@ pytestmark = pytest.mark.slow
 LISTEN = ["listen", "--port=0"]
 OWNER = f"""
 import signal
-from tests.support.command import Forked
-process = Forked({LISTEN}, {{}}, "/", stdout=1, stderr=1)
+from tests.support.command import ForkedProcess
+process = ForkedProcess({LISTEN}, {{}}, "/", stdout=1, stderr=1)
 signal.pause()
 """
 

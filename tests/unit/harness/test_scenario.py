@@ -59,4 +59,4 @@ def test_full_run_uses_the_given_seed_large_sizes_and_long_scenarios(output):
 def test_a_short_run_includes_the_long_tests_of_the_scenario_helpers(output, tmp_path):
     (tmp_path / "tests/stress/helper_tests").mkdir()
     (tmp_path / "tests/stress/helper_tests/test_b.py").write_text(SCENARIOS)
-    assert "checks/test_b.py::test_long PASSED" in output("-m", "long")
+    assert "helper_tests/test_b.py::test_long PASSED" in output("-m", "long")

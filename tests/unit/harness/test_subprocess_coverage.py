@@ -15,11 +15,11 @@ from tests.support.program import environment_with
 PROGRAM = """
 import socket
 from pathlib import Path
-from tests.support.command import Forked
+from tests.support.command import ForkedProcess
 
 with socket.create_server(("127.0.0.1", 0)) as server:
     variables = {"RELAY_DATABASE_DSN": f"host=127.0.0.1 port={server.getsockname()[1]}"}
-    command = Forked(["migrate"], variables, Path.cwd(), stdout=1, stderr=2)
+    command = ForkedProcess(["migrate"], variables, Path.cwd(), stdout=1, stderr=2)
     with server.accept()[0]:
         command.kill()
         print(command.pid, command.wait())
