@@ -17,6 +17,7 @@ from urllib.parse import quote, quote_plus, unquote
 
 from relay.model.delivery import RequestResult, Response
 from relay.model.destination import Destination
+from relay.text.html_text import ENTITY, MARKUP
 
 MIN_CREDENTIAL_LENGTH = 12  # a word of at least this length is treated as a possible credential
 # Shorter secret values are not redacted. They can be ordinary words such as `live`, and redacting those would garble
@@ -32,9 +33,11 @@ _MIN_ENCODED_LENGTH = 4  # a shorter hex or base64 string would match almost any
 _MIN_PREFIX_AT_END, _MIN_PREFIX_ELSEWHERE = 8, 16
 # Matches URL, HTML and JSON escapes. Also matches line breaks and the NUL bytes of UTF-16, which unescaping removes.
 _ESCAPE = re.compile(
-    rb"%[0-9A-Fa-f]{2}|&#?[0-9A-Za-z]{1,8};|\r|\n|\0"
+    ENTITY.encode() + rb"|%[0-9A-Fa-f]{2}|\r|\n|\0"
     rb"|\\(?:u[Dd][89ABab][0-9A-Fa-f]{2}\\u[0-9A-Fa-f]{4}|u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[nrt/\\\"'])"
 )
+# Matches what can separate the parts of a credential in an HTML page, although a reader still sees the credential.
+_MARKUP_OR_SPACE = re.compile(MARKUP.encode() + rb"|\s+|&(?i:nbsp|shy|#32|#x20|#160|#xa0|#173|#xad);")
 # Maps interchangeable characters to one spelling: base64url uses "-" and "_" for "+" and "/", and form encoding uses
 # "+" for a space.
 _EQUIVALENT_CHARACTERS = bytes.maketrans(b"-_ ", b"+/+")
@@ -81,14 +84,19 @@ def redact(body: bytes, redactions: Iterable[str]) -> bytes:
     """Replace each credential in `redactions` with `[withheld]`, and return the first 4 KiB of the result.
 
     Matching is case-insensitive. A credential is found as plain text, in hexadecimal, or at any offset in base64 data.
-    It is also found if it is URL-, JSON- or HTML-escaped, wrapped across lines, or truncated.
+    It is also found if it is URL-, JSON- or HTML-escaped, wrapped across lines, split by HTML tags, or truncated.
     """
     if not body:
         return body
-    variants = {variant for credential in set(redactions) for variant in _variants(credential)}
+    credentials = set(redactions)
+    variants = {variant for credential in credentials for variant in _variants(credential)}
+    spans = _find_spans(body, variants, _MAX_ESCAPE_LAYERS)
+    if variants and b"<" in body:
+        unspaced = {"".join(credential.split()) for credential in credentials} - credentials
+        spans += _find_spans_in_page(body, variants.union(*map(_variants, unspaced)))
     parts: list[bytes] = []
     kept_from = 0
-    for start, end in sorted(_find_spans(body, variants, _MAX_ESCAPE_LAYERS)):
+    for start, end in sorted(spans):
         if start > kept_from or not parts:
             parts += [body[kept_from:start], _PLACEHOLDER]
         kept_from = max(kept_from, end)
@@ -135,6 +143,16 @@ def _find_spans(data: bytes, variants: set[_Variant], layers: int) -> list[_Span
         source_spans = list(_source_spans(data))
         spans += [(source_spans[start][0], source_spans[end - 1][1]) for start, end in inner]
     return spans
+
+
+def _find_spans_in_page(page: bytes, variants: set[_Variant]) -> list[_Span]:
+    """Return the byte ranges of `page` that match any variant once markup and whitespace are removed."""
+    spans = _find_spans(_MARKUP_OR_SPACE.sub(b"", page), variants, _MAX_ESCAPE_LAYERS)
+    if not spans:
+        return []
+    removed = {index for match in _MARKUP_OR_SPACE.finditer(page) for index in range(*match.span())}
+    kept = [index for index in range(len(page)) if index not in removed]
+    return [(kept[start], kept[end - 1] + 1) for start, end in spans]
 
 
 def _find_matches(data: bytes, text: bytes) -> Iterator[_Span]:

@@ -30,6 +30,21 @@ async def test_responses_are_escaped_and_shown_only_to_roles_that_may_see_them(d
             assert "task 399" not in await read(viewer, path), path
 
 
+async def test_lists_show_the_escaped_text_of_an_error_page_and_the_job_page_shows_its_markup(viewer, connection):
+    await record_incident(connection, repaired=False)
+    body = b"<html><style>" + b"p {}" * 900 + b"</style><h1>No &lt;i&gt; here</h1>"
+    await connection.execute("UPDATE outbox.attempt SET response = %s", [body])
+    for path in (*JOB_PAGES[1:], "/"):
+        assert "<samp>No &lt;i&gt; here</samp>" in await read(viewer, path), path
+    assert "&lt;h1&gt;No &amp;lt;i&amp;gt; here" in await read(viewer, "/jobs/3")
+
+
+async def test_invalid_byte_late_in_a_response_does_not_hide_the_excerpt(viewer, connection):
+    await record_incident(connection, repaired=False)
+    await connection.execute("UPDATE outbox.attempt SET response = %s", [b'{"error": "Locked"}'.ljust(900) + b"\xe9"])
+    assert "<samp>Locked</samp>" in await read(viewer, "/jobs")
+
+
 async def test_job_page_starts_with_the_latest_response_and_states_the_error_once(viewer, connection):
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.attempt SET response = 'account locked' WHERE claim = 14")

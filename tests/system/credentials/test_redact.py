@@ -35,6 +35,10 @@ FORMS = {
     "JSON in HTML": html.escape(json.dumps(SECRET)[1:-1]),
     "HTML with numbers": "".join(each if each.isalnum() else f"&#{ord(each)};" for each in SECRET),
     "HTML with hexadecimal numbers": "".join(f"&#x{ord(each):X};" for each in SECRET),
+    "HTML split by tags": "<wbr>".join(map(html.escape, SECRET)),
+    "HTML split across lines": "</div>\n  <div>".join(map(html.escape, SECRET)),
+    "HTML with a non-breaking space": html.escape(SECRET).replace(" ", "<!-- -->&nbsp;"),
+    "HTML with an escaped space": html.escape(SECRET).replace(" ", " <br>&#x20;"),
     "bytes of Python": repr(SECRET.encode())[2:-1],
     "base64, URL-encoded": quote(base64.b64encode(SECRET.encode()).rstrip(b"="), safe=""),
     "base64 of JSON": base64.b64encode(json.dumps(SECRET)[1:-1].encode()).decode().rstrip("="),
@@ -138,3 +142,7 @@ def test_credential_is_redacted_when_surrounded_by_random_escape_characters() ->
         secret = f"kernel{odd}z"
         for form in (secret, quote(secret), json.dumps(secret)[1:-1], html.escape(secret)):
             assert b"kernel" not in redact(f"{before} {form} {after}".encode(), [secret]), (secret, form)
+
+
+def test_escaped_secret_inside_a_tag_is_redacted():
+    assert redact(f'<a href="?k={quote(SECRET)}">no</a>'.encode(), [SECRET]) == b'<a href="?k=[withheld]">no</a>'
