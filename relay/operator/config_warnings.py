@@ -7,7 +7,7 @@ from relay.model.destination import Destination
 from relay.operator.check_result import CheckResult
 from relay.rules.matching.filters import may_pass
 from relay.rules.matching.topics import EVENT_TOPICS, matches
-from relay.rules.requests.body_syntax import double_braced_fields, payload_fields
+from relay.rules.requests.body_syntax import double_braced_fields, has_unquoted_summary, payload_fields
 from relay.rules.requests.method_and_path import field_names, find_template
 from relay.text.counts import join_names
 from relay.text.escaping import printable
@@ -109,6 +109,17 @@ def check_doubled_braces(destination: Destination) -> Iterator[CheckResult]:
             message = (
                 f"destinations.{destination.name}.requests.{key}.body has {{{field}}}, which sends the text {field}: "
                 "write single braces to send the value"
+            )
+            yield CheckResult("configuration", "warning", message)
+
+
+def check_unquoted_summary(destination: Destination) -> Iterator[CheckResult]:
+    """Warns if a body template has `{summary}` without quotes. The parser rejects all other unquoted fields."""
+    for key, template in (branch for entry in destination.requests for branch in entry.branches.items()):
+        if template.body and has_unquoted_summary(template.body):
+            message = (
+                f'destinations.{destination.name}.requests.{key}.body sends the object {{"summary":null}}, because '
+                'YAML reads {summary} as a mapping: write "{summary}" with the quotes to send the summary'
             )
             yield CheckResult("configuration", "warning", message)
 

@@ -19,6 +19,7 @@ from relay.operator.config_warnings import (
     check_doubled_braces,
     check_filtered_deletes,
     check_filtered_events,
+    check_unquoted_summary,
 )
 from relay.rules.requests.signing import public_key
 from relay.text.counts import join_names, pluralize
@@ -52,6 +53,7 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
             *check_filtered_deletes(destination),
             *check_delete_paths(destination),
             *check_doubled_braces(destination),
+            *check_unquoted_summary(destination),
         ]
     return results, destinations
 

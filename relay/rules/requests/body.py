@@ -9,12 +9,14 @@ import hashlib
 import json
 from collections.abc import Generator
 from dataclasses import replace
+from functools import cached_property
 
 from relay.model.body import BodyField, BodySecret, BodyTemplate
 from relay.model.delivery import Job
 from relay.model.destination import RequestTemplate
 from relay.model.filter import JsonPath
 from relay.rules.requests.body_syntax import MAX_BODY_BYTES, REDACTED
+from relay.rules.requests.event_summary import summarize_event
 from relay.rules.requests.headers import suffixed_key
 from relay.rules.requests.method_and_path import MISSING_REASONS, path_values
 from relay.text.json_spans import Span, find_spans
@@ -84,7 +86,7 @@ class _Values:
 
     def __init__(self, job: Job, key_suffix: str) -> None:
         self.root_span: Span | None = None
-        self._payload = job.body
+        self._job = job
         self._text: str | None = None
         self._values_by_name = {
             **path_values(job, job.database_name),
@@ -111,16 +113,22 @@ class _Values:
         if field.path is not None:
             span = _span_at(field.path, self.root_span)
             return None if span is None else self._payload_text(field)[span.start : span.end]
+        if field.name == "summary":
+            return _to_json(self._summary)
         name = field.name.removesuffix("_sha256")
         text = self._payload_text(field) if name == "payload_text" else self._values_by_name[name]
         if text is None:
             return None
         return _to_json(text if name == field.name else hashlib.sha256(text.encode()).hexdigest())
 
+    @cached_property
+    def _summary(self) -> str:
+        return summarize_event(self._job.topic, self._job.body, self._job.database_name)
+
     def _payload_text(self, field: BodyField) -> str:
         if self._text is None:
             try:
-                self._text = self._payload.decode()
+                self._text = self._job.body.decode()
             except UnicodeDecodeError:
                 raise UnusableBodyError(f"{{{field.name}}} needs text, but the payload is not UTF-8") from None
         return self._text

@@ -30,6 +30,7 @@ FIELD_NAMES = (
     "idempotency_key",
     "idempotency_key_sha256",
     "payload_text",
+    "summary",
 )
 MAX_FIELDS = 200
 #: The size limit of a rendered body. It leaves room for the largest payload as `{payload_text}`, which escaping can
@@ -43,6 +44,8 @@ _NAME = re.compile(r"\w*")
 _DOUBLE_BRACED = re.compile(r"(?<!\{)\{\{ *([^{} ]+) *\}\}")
 _BAR = re.compile(r" *\| *")
 _END = re.compile(r" *\}")
+# Templates written before the `summary` field existed may contain this object, so it causes a warning, not an error.
+_UNQUOTED_SUMMARY, _UNQUOTED_SUMMARY_JSON = {"summary": None}, b'{"summary":null}'
 _BRACES_HINT = "write {{ and }} for literal braces"
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 _skip_value = json.JSONDecoder().raw_decode
@@ -92,6 +95,11 @@ def double_braced_fields(body: BodyTemplate) -> list[str]:
     ]
 
 
+def has_unquoted_summary(body: BodyTemplate) -> bool:
+    """Whether the body contains `{summary}` without quotes, which YAML reads as an object with a null value."""
+    return any(_UNQUOTED_SUMMARY_JSON in part for part in body.parts if isinstance(part, bytes))
+
+
 def payload_fields(body: BodyTemplate) -> list[str]:
     """Returns the names of a body's fields that read the payload."""
     names = (part.name for part in body.parts if isinstance(part, BodyField))
@@ -137,7 +145,8 @@ def _value_parts(raw: object, location: Location) -> Iterator[_Part]:
 
 def _object_parts(raw: dict[str, object], location: Location) -> Iterator[_Part]:
     # YAML parses an unquoted {topic} as the mapping {"topic": null}, and Helm passes it on in that form.
-    if list(raw.values()) == [None] and any(key in FIELD_NAMES or key.startswith("$.") for key in raw):
+    is_field = list(raw.values()) == [None] and any(key in FIELD_NAMES or key.startswith("$.") for key in raw)
+    if is_field and raw != _UNQUOTED_SUMMARY:
         raise BodySyntaxError(location, 'YAML reads a field without quotes as a mapping; quote it, as in "{topic}"')
     yield "{"
     for index, (key, value) in enumerate(raw.items()):

@@ -67,6 +67,12 @@ async def test_check_warns_about_a_template_field_in_double_braces(relay, config
     assert ["write single braces" in each for each in found] == [True] * warns
 
 
+@pytest.mark.parametrize(("text", "warns"), [({"summary": None}, True), ("{summary}", False)])
+async def test_check_warns_about_an_unquoted_summary_field_but_accepts_it(relay, configured, text, warns):
+    found = await warnings(relay, configured, "requests", requests={"*": {"body": {"text": text}}})
+    assert ["with the quotes" in each for each in found] == [True] * warns
+
+
 @pytest.mark.parametrize(("entry", "warns"), [(DELETE, True), (CONDITIONAL, True), ({"method": "PUT"}, False)])
 async def test_check_warns_about_a_filter_on_a_destination_that_sends_deletes(relay, configured, entry, warns):
     found = await warnings(relay, configured, "filter", filter=AMOUNT, requests={"*": entry})
