@@ -2,10 +2,15 @@
 
 from collections.abc import Collection, Iterable
 
+from relay.model.captures import ERROR_DESTINATION
 from relay.model.finding import Finding, FindingCode
 from relay.operator.findings.destination_rules import LATE_S
+from relay.operator.findings.facts import FindingFacts
+from relay.operator.findings.headline_counts import count_failing
 from relay.operator.status.snapshot import DestinationStatus, Status
-from relay.rules.diagnosis.incidents import BacklogSample, Problem, Waiting
+from relay.rules.diagnosis.destination_condition import LastError
+from relay.rules.diagnosis.incidents import BacklogSample, Problem, ProblemSize, Waiting
+from relay.rules.outcomes.classify import RATE_LIMIT_MARKER
 from relay.text.escaping import printable
 
 #: The findings that open an incident. Each must be detectable from `_SYMPTOM_THRESHOLDS` or from sample_scope.sql.
@@ -56,7 +61,7 @@ def affected_destinations(findings: Iterable[Finding]) -> list[str]:
     return [finding.subject for finding in findings if finding.destination and finding.code in INCIDENT_CODES]
 
 
-def observe(status: Status, *, only_events: Collection[str], now_s: float) -> dict[str, Problem | Waiting]:
+def observe(status: Status, facts: FindingFacts, *, only_events: Collection[str]) -> dict[str, Problem | Waiting]:
     """Returns the observation for each incident subject, such as a destination or a captured table.
 
     `only_events` lists the destinations whose late jobs are all the relay's own events. They open no incident.
@@ -66,9 +71,9 @@ def observe(status: Status, *, only_events: Collection[str], now_s: float) -> di
     # Findings are sorted by severity, so `setdefault` keeps the worst finding of each subject.
     for each in status.findings:
         if each.code in INCIDENT_CODES and each.destination is None:
-            observations.setdefault(_subject(each), Problem(each))
+            observations.setdefault(_subject(each), Problem(each, size=_outbox_problem_size(each, status)))
         elif each.code in INCIDENT_CODES and each.subject not in only_events:
-            observations.setdefault(each.subject, _observe_destination(each, destinations[each.subject], status, now_s))
+            observations.setdefault(each.subject, _observe_destination(each, destinations[each.subject], status, facts))
         elif each.code in _ESCALATED or (each.code == "dead_letters" and _blocks_jobs(destinations[each.subject])):
             observations.setdefault(each.subject, Waiting())
     return observations
@@ -85,27 +90,70 @@ def _blocks_jobs(destination: DestinationStatus) -> bool:
     return bool(destination.standing_lanes and blocked_jobs)
 
 
+def _outbox_problem_size(finding: Finding, status: Status) -> ProblemSize | None:
+    """Returns the size of a problem without a destination. Timers and broken captures have no count of jobs."""
+    if finding.code == "jobs_unrouted":
+        return ProblemSize(status.unrouted, status.unrouted_more)
+    if finding.code == "capture_rows_unusable":
+        [unusable] = (each for each in status.destinations if each.name == ERROR_DESTINATION)
+        return ProblemSize(unusable.due + unusable.later, unusable.display_cap("due", "later") is not None)
+    return None
+
+
 def _observe_destination(
-    finding: Finding, destination: DestinationStatus, status: Status, now_s: float
+    finding: Finding, destination: DestinationStatus, status: Status, facts: FindingFacts
 ) -> Problem | Waiting:
-    if not _is_working_through_backlog(finding, destination, now_s):
-        return Problem(finding)
+    backlog = _sample_backlog(destination, status) if _is_delivering(destination) else None
+    if finding.code == "jobs_failing" and not _has_late_jobs(destination):
+        # Count only the failed jobs and the jobs behind them. The other waiting jobs are normal traffic.
+        failing = count_failing(destination, status, facts)
+        size = ProblemSize(failing.jobs, failing.is_lower_bound)
+    else:
+        stuck = destination.outlook.stuck if destination.outlook else 0
+        size = ProblemSize(destination.waiting - stuck, destination.is_waiting_capped, backlog)
+    if not _is_working_through_backlog(finding, destination, facts):
+        return Problem(finding, size=size)
+    # The trend is unknown until the backlog has been counted.
+    return Waiting() if backlog is None else Problem(finding, backlog, size._replace(backlog=backlog))
+
+
+def _sample_backlog(destination: DestinationStatus, status: Status) -> BacklogSample | None:
     if (outlook := destination.outlook) is None or status.counted_at is None:
-        return Waiting()  # the trend is unknown until the backlog has been counted
+        return None
     is_shrinking = (outlook.change_per_s or 0.0) < 0
-    return Problem(finding, BacklogSample(outlook.waiting - outlook.stuck, status.counted_at.timestamp(), is_shrinking))
+    return BacklogSample(outlook.waiting - outlook.stuck, status.counted_at.timestamp(), is_shrinking)
 
 
-def _is_working_through_backlog(finding: Finding, destination: DestinationStatus, now_s: float) -> bool:
+def _is_delivering(destination: DestinationStatus) -> bool:
     # A sleeping database delivers nothing between scheduled runs, which can be an hour apart, so use the last hour's
     # traffic instead of the last 5 minutes'.
     is_between_runs = destination.condition is not None and destination.condition.asleep
     traffic = destination.last_hour if is_between_runs else destination.last_5_min
-    if not (destination.done_per_s or (traffic and traffic.success_ratio)):
+    return bool(destination.done_per_s or (traffic and traffic.success_ratio))
+
+
+def _has_late_jobs(destination: DestinationStatus) -> bool:
+    return (destination.oldest_due_age_s or 0.0) >= LATE_S
+
+
+def _is_working_through_backlog(finding: Finding, destination: DestinationStatus, facts: FindingFacts) -> bool:
+    if not _is_delivering(destination):
         return False
     if finding.code != "jobs_failing":
         return finding.code == "jobs_overdue"
-    # After an outage, `jobs_failing` persists until the last retry has been sent, although nothing fails anymore.
     error = destination.last_error
-    has_stopped_failing = error is None or now_s - error.at.timestamp() >= LATE_S
-    return has_stopped_failing and (destination.oldest_due_age_s or 0.0) >= LATE_S
+    # The job with the most failures must be throttled too, so that a rate limit does not hide jobs that are rejected.
+    if _is_throttled(error, destination) and _is_throttled(facts.jobs[destination.name].failure, destination):
+        return True
+    # After an outage, `jobs_failing` persists until the last retry has been sent, although nothing fails anymore.
+    has_stopped_failing = error is None or facts.age_s(error.at) >= LATE_S
+    return has_stopped_failing and _has_late_jobs(destination)
+
+
+def _is_throttled(error: LastError | None, destination: DestinationStatus) -> bool:
+    """Whether an error is a 429, a status in `rate_limit_statuses`, or a 403 or 503 during a Retry-After delay."""
+    if error is None:
+        return False
+    has_retry_after = destination.condition is not None and destination.condition.breaker == "held"
+    statuses = ("429 ", "403 ", "503 ") if has_retry_after else "429 "
+    return error.detail.startswith(statuses) or RATE_LIMIT_MARKER in error.detail

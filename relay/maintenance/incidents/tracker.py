@@ -12,7 +12,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.maintenance.incidents.observations import affected_destinations, observe
 from relay.operator.findings.destination_rules import LATE_S
-from relay.operator.findings.diagnosis import diagnose
+from relay.operator.findings.diagnosis import diagnose_with_facts
 from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.incidents import Incident, Observation, Problem, decide, next_check_s
@@ -57,15 +57,16 @@ class IncidentTracker:
         # Read the state before the findings, so that the write is rejected if another replica stores a check meanwhile.
         [state] = await self._database.fetch("incident_read", {})
         # Pass an empty configuration instead of this replica's, so that all replicas compute the same findings.
-        status = await diagnose(self._database, ExpectedConfig({}, 0))
+        status, facts = await diagnose_with_facts(self._database, ExpectedConfig({}, 0))
         if not status.is_served:
             return IncidentCheck(status)  # `no_replica` hides other findings, which would look like a recovery
         incidents: dict[str, Incident] = {}
         events: list[Event] = []
         now_s, needs_next_check = state.now.timestamp(), False
         if state.subscribed:
-            observed = observe(status, only_events=await self._only_events(status), now_s=now_s)
-            incidents, events = self._advance(_deserialize(state.incidents), observed, now_s)
+            observed = observe(status, facts, only_events=await self._only_events(status))
+            stored = {subject: _deserialize(each) for subject, each in state.incidents.items()}
+            incidents, events = self._advance(stored, observed, now_s)
             needs_next_check = bool(incidents) or any(
                 each.retrying and not each.paused_why for each in status.destinations
             )
@@ -97,7 +98,7 @@ class IncidentTracker:
             if after:
                 incidents[subject] = after
             if kind and (incident := after or before):
-                data = self._event_data(subject, incident, observation)
+                data = self._event_data(subject, incident, observation, before)
                 events.append({"event": f"job.{kind}", "destination": incident.destination, "data": data})
         return incidents, events
 
@@ -108,13 +109,16 @@ class IncidentTracker:
         # A destination missing from this configuration belongs to another deployment, so keep the stored threshold.
         return incident.after_s if incident and incident.destination else settings.defaults.failing_after_s
 
-    def _event_data(self, subject: str, incident: Incident, observation: Observation) -> Event:
+    def _event_data(self, subject: str, incident: Incident, observation: Observation, before: Incident | None) -> Event:
         since = datetime.fromtimestamp(incident.since_s, UTC).isoformat()
         data: Event = {"subject": subject, "code": incident.code, "since": since}
         if isinstance(observation, Problem):
             # Omit the finding's cause, because it can quote a receiver's response.
             finding = observation.finding.in_database(self._name)
-            headline = finding.headline[:_MAX_HEADLINE_LENGTH]
+            growth = ""
+            if before and before.is_open:
+                growth = f"; the backlog has grown from {before.baseline_jobs:,} to {incident.baseline_jobs:,} jobs"
+            headline = finding.headline[: _MAX_HEADLINE_LENGTH - len(growth)] + growth
             data |= {"headline": headline, "remedy": finding.remedy, "topics": finding.topics}
         return data
 
@@ -124,6 +128,9 @@ def report_failure(error: Exception) -> None:
     event(logging.WARNING, "incident_check_failed", why=" ".join(str(error).split()) or type(error).__name__)
 
 
-def _deserialize(stored: Mapping[str, Mapping[str, Any]]) -> dict[str, Incident]:
-    """Deserializes the stored incidents, ignoring unknown keys written by a newer relay version."""
-    return {name: Incident(**{key: each[key] for key in _FIELDS & each.keys()}) for name, each in stored.items()}
+def _deserialize(stored: Mapping[str, Any]) -> Incident:
+    """Deserializes a stored incident, ignoring unknown keys written by a newer relay version."""
+    values = {key: stored[key] for key in _FIELDS & stored.keys()}
+    if values.get("growth"):
+        values["growth"] = _deserialize(values["growth"])
+    return Incident(**values)

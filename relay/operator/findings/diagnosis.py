@@ -50,6 +50,14 @@ async def diagnose(
 
     If `may_count` is true and the replicas have not counted the whole backlog, counts it and reports to `progress`.
     """
+    status, _ = await diagnose_with_facts(database, expected, may_count=may_count, progress=progress)
+    return status
+
+
+async def diagnose_with_facts(
+    database: Database, expected: ExpectedConfig, *, may_count: bool = False, progress: ProgressCallback = no_progress
+) -> tuple[Status, FindingFacts]:
+    """Like `diagnose`, but also returns the facts from which the findings were derived."""
     registered = len(await Destinations(database).registered())
     status, count = await load_status_and_count(database, registered, may_count=may_count, progress=progress)
     facts = await _load_facts(database, status, count, expected)
@@ -58,7 +66,7 @@ async def diagnose(
     found = [*outbox_rules.findings(status, facts), *destination_rules.findings(status, facts)]
     if vacuum := outbox_rules.vacuum_finding(status.vacuum_holder, await _table_finding(database)):
         found.append(vacuum)
-    return replace(status, findings=sort_by_severity(found), next_timer_at=facts.next_timer_at)
+    return replace(status, findings=sort_by_severity(found), next_timer_at=facts.next_timer_at), facts
 
 
 async def sample_job_hashes(database: Database) -> frozenset[int]:

@@ -1,8 +1,18 @@
 """Formats the job counts in finding headlines. Lower bounds are prefixed with "at least". Performs no I/O."""
 
+from typing import NamedTuple
+
 from relay.operator.findings.facts import FindingFacts, RetryCount
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.text.counts import pluralize
+
+
+class FailingCount(NamedTuple):
+    """A number of failed or blocked jobs, and the number of entities whose first job is waiting for a retry."""
+
+    jobs: int
+    lanes: int
+    is_lower_bound: bool
 
 
 def format_count(number: int, noun: str, plural: str = "", *, more: bool) -> str:
@@ -30,9 +40,8 @@ def describe_total_waiting(status: Status) -> str | None:
     return f"{format_count(jobs, 'job', more=more)} waiting" if jobs else None
 
 
-def describe_failing(destination: DestinationStatus, status: Status, facts: FindingFacts) -> str | None:
-    """Returns text such as `183 jobs waiting across 98 entities` for failed jobs and the jobs blocked behind them."""
-    sampled = facts.retries.get(destination.name, RetryCount())
+def count_failing(destination: DestinationStatus, status: Status, facts: FindingFacts) -> FailingCount:
+    """Counts a destination's failed jobs and the jobs blocked behind them."""
     if (count := facts.full_counts.get(destination.name)) and count.retrying + count.due_retries:
         lanes, behind, _ = map(int, count.held.get("backoff", (0, 0, 0)))
         if count.due == count.due_retries and not count.running:
@@ -40,16 +49,16 @@ def describe_failing(destination: DestinationStatus, status: Status, facts: Find
         jobs = count.retrying + count.due_retries + behind
         # The total may be a lower bound: the backlog count does not show whether a queued job waits behind a due retry
         # or behind a job that has not failed.
-        more = count.behind - count.stuck > behind
-    else:
-        backoff_lanes = [
-            lane for lane in status.lanes if lane.destination == destination.name and lane.why == "backoff"
-        ]
-        lanes, jobs, more = (
-            len(backoff_lanes),
-            max(destination.retrying, sampled.jobs) + sum(lane.behind for lane in backoff_lanes),
-            True,
-        )
+        return FailingCount(jobs, lanes, is_lower_bound=count.behind - count.stuck > behind)
+    retries = max(destination.retrying, facts.retries.get(destination.name, RetryCount()).jobs)
+    backoff_lanes = [lane for lane in status.lanes if lane.destination == destination.name and lane.why == "backoff"]
+    return FailingCount(retries + sum(lane.behind for lane in backoff_lanes), len(backoff_lanes), is_lower_bound=True)
+
+
+def describe_failing(destination: DestinationStatus, status: Status, facts: FindingFacts) -> str | None:
+    """Returns text such as `183 jobs waiting across 98 entities` for failed jobs and the jobs blocked behind them."""
+    sampled = facts.retries.get(destination.name, RetryCount())
+    jobs, lanes, more = count_failing(destination, status, facts)
     if not jobs:
         return None
     entities = min(jobs, max(lanes, sampled.entities) if sampled.more else sampled.entities)

@@ -11,6 +11,9 @@ for problems gives one observation per subject:
 | `Waiting`                      | nothing     | dropped `after_s` after its problem | stays open                      |
 | None                           | nothing     | dropped                             | closes after the quiet period   |
 
+An open incident must not hide a much larger problem. If its number of waiting jobs grows tenfold, the growth is
+tracked like a new incident, and `relay.job.delayed` is sent again at the point where that incident would open.
+
 All times are seconds since the epoch, on the database's clock.
 """
 
@@ -23,6 +26,7 @@ from relay.model.finding import Finding
 # An incident closes once its problem has been absent for `after_s`. That quiet period is capped here, so that a large
 # `after_s` does not delay the recovery event by hours.
 _MAX_QUIET_S = 300.0
+_GROWTH_FACTOR = 10
 #: A sleeping database with a pending or open incident is checked at least this often, unless periodic checks are
 #: disabled.
 RECHECK_S = 300.0
@@ -36,12 +40,21 @@ class BacklogSample(NamedTuple):
     is_shrinking: bool
 
 
+class ProblemSize(NamedTuple):
+    """The number of jobs that a problem delays. `backlog` is set if they include a backlog that may be shrinking."""
+
+    jobs: int
+    is_lower_bound: bool = False
+    backlog: BacklogSample | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """A diagnosed problem that can open an incident. If `backlog` is set, none opens while the backlog is shrinking."""
 
     finding: Finding
     backlog: BacklogSample | None = None
+    size: ProblemSize | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,10 +85,16 @@ class Incident:
     lowest_jobs: int | None = None
     jobs: int = 0
     counted_s: float = 0.0
+    #: For an open incident, the lowest number of waiting jobs since its last event, or None if that is unknown.
+    baseline_jobs: int | None = None
+    #: The pending incident that tracks a tenfold growth beyond `baseline_jobs`.
+    growth: "Incident | None" = None
 
     @property
     def deadline_s(self) -> float | None:
-        """When the incident opens or closes if nothing changes."""
+        """When the incident opens, is reported again or closes, if nothing changes."""
+        if self.growth is not None:
+            return self.growth.deadline_s
         if not self.is_open:
             return self.since_s + self.after_s
         return None if self.clear_since_s is None else self.clear_since_s + min(self.after_s, _MAX_QUIET_S)
@@ -134,12 +153,32 @@ def _while_pending(incident: Incident, problem: Problem, now_s: float) -> Decisi
         may_open = is_new_count and backlog.jobs >= incident.jobs and not backlog.is_shrinking
         incident = replace(incident, jobs=backlog.jobs, counted_s=backlog.counted_s)
     if may_open and incident.is_due(now_s):
-        return Decision(replace(incident, is_open=True), "delayed")
+        return Decision(replace(incident, is_open=True, baseline_jobs=_baseline(problem.size)), "delayed")
     return Decision(incident)
 
 
 def _while_open(incident: Incident, observation: Observation, now_s: float) -> Decision:
     if observation is not None:
-        return Decision(replace(incident, clear_since_s=None))
-    incident = replace(incident, clear_since_s=min(incident.clear_since_s or now_s, now_s))
+        return _track_growth(replace(incident, clear_since_s=None), observation, now_s)
+    incident = replace(incident, clear_since_s=min(incident.clear_since_s or now_s, now_s), growth=None)
     return Decision(None, "recovered") if incident.is_due(now_s) else Decision(incident)
+
+
+def _track_growth(incident: Incident, observation: Problem | Waiting, now_s: float) -> Decision:
+    size = observation.size if isinstance(observation, Problem) else None
+    baseline_jobs = incident.baseline_jobs or _baseline(size)
+    grown: Observation = observation if isinstance(observation, Waiting) else None
+    if isinstance(observation, Problem) and size and baseline_jobs:
+        if size.jobs >= _GROWTH_FACTOR * baseline_jobs:
+            grown = Problem(observation.finding, size.backlog)
+        elif not size.is_lower_bound:
+            # Otherwise, one job that remains from a large backlog would hide the next large backlog.
+            baseline_jobs = min(baseline_jobs, max(1, size.jobs))
+    growth, event = decide(incident.growth, grown, now_s=now_s, after_s=incident.after_s)
+    if event:
+        return Decision(replace(incident, baseline_jobs=_baseline(size), growth=None), event)
+    return Decision(replace(incident, baseline_jobs=baseline_jobs, growth=growth))
+
+
+def _baseline(size: ProblemSize | None) -> int | None:
+    return None if size is None else max(1, size.jobs)

@@ -181,6 +181,59 @@ async def test_growing_backlog_opens_an_incident_but_a_shrinking_backlog_does_no
     assert len(await events(connection)) == expected
 
 
+async def fail(connection, job_ids, detail):
+    await connection.execute(
+        """INSERT INTO outbox.attempt (job_id, claim, attempt, failed_at, replica, error_class, detail, duration_s)
+           SELECT id, 4, 3, now(), 'a', 'status', %s, 0.1 FROM unnest(%s::bigint[]) AS id""",
+        [detail, job_ids],
+    )
+
+
+@pytest.mark.parametrize(
+    ("arriving", "other_error", "expected"),
+    [(0, None, 0), (2, None, 1), (0, "500 Internal Server Error", 1)],
+    ids=["shrinking", "growing", "shrinking, but one job keeps failing"],
+)
+async def test_backlog_limited_by_429_opens_an_incident_only_if_it_grows_or_has_other_errors(
+    connection, pool, arriving, other_error, expected
+):
+    await prepare(connection, healthy=True)
+    jobs, late = Jobs(connection), {"created_at": HOUR_AGO, "run_at": HOUR_AGO, "claims": 4}
+    if other_error:
+        await fail(connection, [await jobs.add(None, "search", attempts=4, **late)], other_error)
+    ids = await jobs.add_many(9, None, "search", attempts=3, **late)
+    await fail(connection, ids, "429 Too Many Requests")
+    for job_id in ids[:3]:
+        await jobs.change(job_id, "status = 'done', holds_lane = false, finished_at = now()")
+        await jobs.add_many(arriving, None, "search")
+        assert [each.code for each in (await make_tracker(pool).check()).status.findings] == ["jobs_failing"]
+    assert len(await events(connection)) == expected
+
+
+@pytest.mark.parametrize("code", ["jobs_failing", "jobs_unrouted", "jobs_orphaned", "capture_rows_unusable"])
+async def test_open_incident_is_reported_again_when_its_waiting_jobs_grow_tenfold(connection, pool, code):
+    subject, *statements = CAUSES[code]
+    await prepare(connection, healthy=True)
+    counts = []
+    for added in (1, 8, 1):
+        await connection.execute(";".join(statements * added))
+        await check_twice(pool)
+        counts.append(len(await events(connection)))
+    query = "SELECT payload -> 'data' FROM outbox.job WHERE destination = 'ops' ORDER BY id"
+    [(first,), (second,)] = await rows(connection, query)
+    assert counts == [1, 1, 2]
+    assert (second["subject"], second["code"], second["since"]) == (subject, code, first["since"])
+    assert second["headline"].endswith("grown from 1 to 10 jobs")
+
+
+async def test_burst_of_healthy_jobs_does_not_count_as_growth_of_an_open_incident(connection, pool):
+    await prepare(connection)
+    await check_twice(pool)
+    await Jobs(connection).add_many(500, None, "billing")
+    await check_twice(pool)
+    assert len(await events(connection)) == 1
+
+
 async def test_incident_state_is_cleared_when_the_last_subscriber_unsubscribes(connection, pool):
     await prepare(connection)
     await check_twice(pool)

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.model.finding import make_finding
-from relay.rules.diagnosis.incidents import BacklogSample, Problem, Waiting, decide, next_check_s
+from relay.rules.diagnosis.incidents import BacklogSample, Problem, ProblemSize, Waiting, decide, next_check_s
 
 EPOCH_S = 1e9
 FAILING = Problem(make_finding("jobs_failing", "shop", "cause", "remedy"))
@@ -67,6 +67,50 @@ def test_backlog_that_was_counted_only_once_opens_no_incident():
 
 def test_backlog_that_has_begun_to_shrink_since_the_last_check_opens_no_incident():
     assert events([Problem(OVERDUE.finding, BacklogSample(10 + n, n, is_shrinking=n == 5)) for n in range(6)]) == {}
+
+
+GROWTH = {
+    "ninefold": ([1] * 6 + [9] * 9, [5]),
+    "tenfold": ([1] * 6 + [10] * 15, [5, 11]),
+    "tenfold twice": ([1] * 6 + [10] * 6 + [99] * 6 + [100] * 6, [5, 11, 23]),
+    "brief spikes": ([1] * 6 + [500] * 5 + [1] + [500] * 5 + [1], [5]),
+    "large from the start": ([500] * 15, [5]),
+    "one job remains before the next backlog": ([500] * 6 + [1] + [400] * 6, [5, 12]),
+    "growth before the incident opens": ([1] + [50] * 14, [5]),
+}
+
+
+def sized(jobs, **options):
+    return Problem(FAILING.finding, size=ProblemSize(jobs, **options))
+
+
+@pytest.mark.parametrize(("sizes", "minutes"), GROWTH.values(), ids=GROWTH)
+def test_open_incident_is_reported_again_after_a_lasting_tenfold_growth(sizes, minutes):
+    assert events(map(sized, sizes)) == dict.fromkeys(minutes, "delayed")
+
+
+def test_shrinking_import_does_not_count_as_growth_of_an_open_incident():
+    backlogs = [BacklogSample(900 - 10 * minute, minute, is_shrinking=False) for minute in range(20)]
+    assert events([sized(1)] * 6 + [sized(each.jobs, backlog=each) for each in backlogs]) == {5: "delayed"}
+
+
+def test_incomplete_count_does_not_lower_the_baseline_for_growth():
+    assert events([sized(500)] * 6 + [sized(20, is_lower_bound=True)] + [sized(500)] * 9) == {5: "delayed"}
+
+
+def test_incident_that_was_opened_without_a_count_measures_growth_from_its_first_count():
+    assert events([FAILING] * 6 + [sized(50)] * 7 + [sized(500)] * 6) == {5: "delayed", 18: "delayed"}
+
+
+def test_incident_that_was_reported_twice_recovers_once():
+    assert events([sized(1)] * 6 + [sized(10)] * 6 + [None] * 9) == {5: "delayed", 11: "delayed", 17: "recovered"}
+
+
+def test_sleeping_database_is_checked_when_a_growth_is_due_to_be_reported():
+    incident = None
+    for now_s, jobs in ((0, 1), (60, 1), (70, 10)):
+        incident, _ = decide(incident, sized(jobs), now_s=EPOCH_S + now_s, after_s=60)
+    assert next_check_s([incident], EPOCH_S + 70) == EPOCH_S + 130
 
 
 def test_long_incident_threshold_does_not_delay_the_recovered_event():
