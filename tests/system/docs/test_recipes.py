@@ -9,7 +9,9 @@ from cloudevents.core.bindings.http import HTTPMessage, from_http_event
 from slack_sdk.models.blocks import Block
 
 from relay.config import load, warnings
+from relay.config.event_examples import example_events
 from relay.http.sender import Sender
+from relay.operator.trials.ping import ping
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import MAX_DETAIL_LENGTH
 from tests.support.doc_examples.wire import JOB
@@ -21,12 +23,16 @@ ROUTING_KEY = "r" * 32
 LONGEST_NAME = "n" * 63
 HOSTILE = '<!channel> @everyone <at>all</at> [a](https://a.example) "}]}'
 # An error message of the maximum length, padded with characters that take two UTF-16 code units each.
-ERROR = HOSTILE.ljust(MAX_DETAIL_LENGTH, "😀")
-RECOVERED = {"subject": LONGEST_NAME, "code": "jobs_failing", "since": "2026-01-31T09:30:00+00:00"}
-INCIDENTS = {
-    "relay.job.delayed": {**RECOVERED, "headline": "h" * 400, "remedy": ERROR, "topics": []},
-    "relay.job.recovered": RECOVERED,
+ERROR = f"500 {HOSTILE}".ljust(MAX_DETAIL_LENGTH, "😀")
+LONGEST_DATA = {
+    "why": ERROR,
+    "count": 2**31,
+    "job_ids": [2**62] * 100,
+    "subject": LONGEST_NAME,
+    "headline": "h" * 400,
+    "remedy": "run `relay job retry`",
 }
+CHATS = ["slack", "teams", "discord"]
 
 
 @pytest.fixture
@@ -62,13 +68,12 @@ def bodies(configured, send):
     async def sent(recipe, database=LONGEST_NAME):
         destination, found = configured(snippet(EVENTS, recipe)), {}
         for topic in (topic for topic in EVENT_TOPICS if matches(destination.topics, topic)):
-            data = {"why": "an operator's reason " * 40_000, "verb": "retry", "actor": HOSTILE}
-            if topic in {"relay.job.dead", "relay.destination.failing"}:
-                data = {"why": ERROR, "count": 2**31, "job_ids": [2**62] * 100}
-            data = INCIDENTS.get(topic, data)
-            about = None if topic == "relay.operation" else LONGEST_NAME
-            payload = json.dumps({"type": topic, "destination": about, "data": data}).encode()
-            job = replace(JOB, topic=topic, entity_key=about, body=payload, database_name=database)
+            example = next(example_events(topic)).payload
+            data = {key: LONGEST_DATA.get(key, value) for key, value in example["data"].items()}
+            if topic == "relay.destination.paused":
+                data["why"] = ERROR * 1_000  # an operator's reason has no length limit
+            payload = json.dumps({**example, "destination": LONGEST_NAME, "data": data}).encode()
+            job = replace(JOB, topic=topic, entity_key=LONGEST_NAME, body=payload, database_name=database)
             found[topic] = json.loads((await send(destination, job)).body)
         assert "relay.job.dead" in found
         return found
@@ -80,44 +85,58 @@ def utf16_length(text):
     return len(text.encode("utf-16-le")) // 2
 
 
-async def test_slack_recipe_sends_valid_blocks_with_untrusted_text_as_plain_text(bodies):
-    found = await bodies("slack")
-    assert found.keys() == set(EVENT_TOPICS)
-    for topic, body in found.items():
+async def test_slack_recipe_sends_valid_blocks_and_no_mentions(bodies):
+    for body in (await bodies("slack")).values():
         [block] = body["blocks"]
         assert Block.parse(block).to_dict() == block  # the SDK validates it
-        assert (body["text"], block["text"]["type"]) == (topic, "plain_text")
-        assert 0 < utf16_length(block["text"]["text"]) <= 3_000
-    assert found["relay.job.dead"]["blocks"][0]["text"]["text"].endswith(ERROR)
-    assert found["relay.operation"]["blocks"][0]["text"]["text"].endswith(f"retry by {HOSTILE}")
+        assert (block["text"]["text"], block["text"]["type"]) == (body["text"], "plain_text")
+        assert 0 < utf16_length(body["text"]) <= 3_000
+        assert "<" not in body["text"]
 
 
 async def test_teams_recipe_sends_one_text_run_within_the_size_limit(bodies):
-    for topic, body in (await bodies("teams")).items():
+    for body in (await bodies("teams")).values():
         [attachment] = body["attachments"]
         [block] = attachment["content"]["body"]
         [run] = block["inlines"]
         assert (block["type"], run["type"]) == ("RichTextBlock", "TextRun")
-        assert run["text"].endswith(ERROR) or topic == "relay.job.recovered"
         assert len(json.dumps(body)) < 28_000
 
 
 async def test_discord_recipe_disables_mentions_and_stays_within_2000_characters(bodies):
-    for topic, body in (await bodies("discord")).items():
+    for body in (await bodies("discord")).values():
         assert body["allowed_mentions"] == {"parse": []}
-        assert body["content"].endswith(ERROR) or topic == "relay.job.recovered"
         assert utf16_length(body["content"]) <= 2_000
 
 
-@pytest.mark.parametrize("recipe", ["slack", "teams", "discord", "pagerduty"])
+@pytest.mark.parametrize("recipe", CHATS)
+async def test_chat_recipe_subscribes_only_to_alerts(bodies, recipe):
+    assert {topic.split(".")[1] for topic in await bodies(recipe)} == {"job", "destination", "entity"}
+
+
+@pytest.mark.parametrize("recipe", CHATS)
+async def test_ping_posts_a_test_message_with_a_chat_recipe(configured, receiver, recipe):
+    destination = replace(configured(snippet(EVENTS, recipe)), url=receiver.url())
+    await ping([destination], recipe)
+    assert b"This is a test message from the relay." in receiver.arrivals[0].body
+
+
+@pytest.mark.parametrize("recipe", [*CHATS, "pagerduty"])
+async def test_outage_notification_contains_the_error_and_the_next_step(bodies, recipe):
+    message = json.dumps((await bodies(recipe))["relay.destination.failing"])
+    assert "has been failing for 0 s: 500 " in message
+    assert f"Run `relay status {LONGEST_NAME} --database {LONGEST_NAME}`." in message
+
+
+@pytest.mark.parametrize("recipe", [*CHATS, "pagerduty"])
 async def test_dead_letter_notification_contains_the_job_id(bodies, recipe):
     assert str(2**62) in json.dumps((await bodies(recipe))["relay.job.dead"])
 
 
-@pytest.mark.parametrize("recipe", ["slack", "teams", "discord", "pagerduty"])
+@pytest.mark.parametrize("recipe", [*CHATS, "pagerduty"])
 async def test_delayed_jobs_notification_contains_the_headline_and_remedy(bodies, recipe):
     message = json.dumps((await bodies(recipe))["relay.job.delayed"])
-    assert all(json.dumps(INCIDENTS["relay.job.delayed"][key])[1:-1] in message for key in ("headline", "remedy"))
+    assert f"{LONGEST_DATA['headline']}. Run `relay job retry`." in message
 
 
 async def test_pagerduty_recipe_sends_required_fields_within_the_size_limits(bodies):

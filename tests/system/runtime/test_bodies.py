@@ -3,6 +3,7 @@
 import json
 import signal
 
+import pytest
 import yaml
 from aiohttp import web
 from standardwebhooks import Webhook
@@ -92,3 +93,27 @@ async def test_documented_chat_and_pager_recipes_deliver_a_dead_letter_notificat
         await receiver.wait_until(lambda arrivals: len(notification_bodies(arrivals)) == len(services))
     )
     assert [name for name in services if "billing" in bodies[name] and "422" in bodies[name]] == list(services)
+
+
+@pytest.mark.long
+async def test_chat_recipe_coalesces_a_burst_of_dead_letters_ahead_of_the_next_alert(
+    installation, connection, receiver
+):
+    async def reject_billing(arrival):
+        return web.Response(status=422 if arrival.path == "/billing" else 204)
+
+    def topics(arrivals):
+        return [each.headers["Relay-Topic"] for each in arrivals if each.path == "/slack"]
+
+    receiver.answer = reject_billing
+    slack = yaml.safe_load(snippet("docs/operate/events.md", "slack"))["destinations"]["slack"]
+    destinations = {"billing": {"topics": ["paid"], "permanent_statuses": [422]}, "slack": {**slack, "secrets": []}}
+    installation.configure({name: {**each, "url": receiver.url(f"/{name}")} for name, each in destinations.items()})
+    await installation.command("sync")
+    await installation.start()
+    for _ in range(40):
+        await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('paid', '{}')")
+        await until(connection, "SELECT bool_and(status = 'dead') FROM outbox.job WHERE destination = 'billing'")
+    await installation.command("pause", "billing", "--why", "bad deployment")
+    posted = topics(await receiver.wait_until(lambda arrivals: "relay.destination.paused" in topics(arrivals)))
+    assert 1 <= posted.count("relay.job.dead") <= 10
