@@ -73,7 +73,7 @@ def destination_lines(rows: Sequence[DestinationRow]) -> list[str]:
         (printable(row.name), row.state, *number_cells(row), row.drain_eta.text if row.drain_eta else "-")
         for row in rows
     ]
-    header, *uncolored = table([("DESTINATION", "STATE", *NUMBER_COLUMNS, "BACKLOG ENDS"), *body])
+    header, *uncolored = table([("DESTINATION", "STATE", *NUMBER_COLUMNS, "BACKLOG"), *body])
     lines, state_offset = [header], header.index("STATE")
     for line, row in zip(uncolored, rows, strict=True):
         lines.append(
@@ -157,7 +157,7 @@ def destination_text(view: DestinationView, counted_at: datetime | None, finding
         ("waiting", str(row.waiting)),
         *((f"  {name}", number) for name, number in parts if row.waiting.value),
         ("oldest", row.late),
-        ("backlog ends", row.drain_eta.text if row.drain_eta else None),
+        ("backlog", row.drain_eta.text if row.drain_eta else None),
         scheduled,
         ("dead", str(row.dead)),
         ("counted at", format_time(counted_at) if counted_at else None),

@@ -112,7 +112,7 @@ def _describe_failure(endpoint: EndpointCondition) -> str:
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)
     when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {format_time(at)}"
-    untried = ", and untried jobs may be sent sooner" if endpoint.sifts else ""
+    untried = ", and new jobs may be sent sooner" if endpoint.sifts else ""
     retried = endpoint.retried_topics
     topics = f", so far for {format_topics(retried)}" if endpoint.sifts and retried else ""
     return f"has been failing{since}{reason}{topics}; the next try is {when}{untried}"

@@ -35,9 +35,9 @@ class Resting:
 
     @property
     def visits(self) -> str:
-        """The last and next check for work in words: "last seen … ago, next visit in …"."""
+        """The last and next check for work in words: "last seen … ago, next check in …"."""
         seen = "not seen yet" if self.seen_age_s is None else f"last seen {format_duration(self.seen_age_s)} ago"
-        return f"{seen}, next visit {f'in {format_duration(self.next_visit_s)}' if self.next_visit_s >= 1 else 'now'}"
+        return f"{seen}, next check {f'in {format_duration(self.next_visit_s)}' if self.next_visit_s >= 1 else 'now'}"
 
 
 def visit_times(sleep_view: SleepView | None, name: str) -> Resting | None:

@@ -459,7 +459,7 @@ def forecast(status: Status, destination: str, verb: Literal["pause", "resume"],
         effects.append("pausing again would replace the reason and the end time" if paused_why else waits)
     if verb == "resume" and paused_why:
         reason = None if now else describe_blocker(current.condition if current else None)
-        when = " at the next visit or wake request" if status.asleep else ""
+        when = " at the next periodic check or wake request" if status.asleep else ""
         effects.append(f"{jobs} could start" + (f", but {reason}" if reason else when))
     if now:
         woken = ", if the database were awake" if status.asleep else ""

@@ -64,9 +64,9 @@ _ENDPOINTS_STATE_BY_FINDING: Mapping[FindingCode, str] = {
 # In these states the backlog is not draining, so this text replaces the estimated drain time, regardless of the recent
 # trend.
 _STALLED_TEXTS = {
-    "failing": "stalled while failing",
-    "paused": "stalled while paused",
-    "not served": "stalled: no replica",
+    "failing": "stuck until requests succeed",
+    "paused": "stuck until resumed",
+    "not served": "stuck: no replica is sending",
 }
 # Shown when only scheduled jobs remain, so that an operator does not remove the destination believing it is empty.
 _ONLY_SCHEDULED = DrainEta(-1.0, "no backlog, only scheduled jobs")
@@ -188,7 +188,7 @@ def _next_try_text(status: DestinationStatus) -> str | None:
     when = describe_next_try(status.outlook, has_due=bool(status.due or status.running), wait_s=wait_s)
     # While the database sleeps, no replica is connected to report a wait or to send a retry on time. The retry may have
     # to wait for a replica's next periodic check of the database.
-    return f"{when}, or at a later visit" if when and condition and condition.asleep else when
+    return f"{when}, or when the sleeping database is next checked" if when and condition and condition.asleep else when
 
 
 def _state_note(status: DestinationStatus, state: str) -> str:
@@ -196,6 +196,8 @@ def _state_note(status: DestinationStatus, state: str) -> str:
         return status.delay_reason
     if status.last_error and state in {"failing", "degraded"}:
         return f"last error: {status.last_error.detail}"
+    if state == "web pages":
+        return "the receiver returns web pages, so jobs may be marked done without being processed"
     return f"asleep: a due job {WAITS_FOR_VISIT}" if status.due and status.condition and status.condition.asleep else ""
 
 
@@ -237,7 +239,7 @@ def _endpoints_row(summary: EndpointSummary, codes: Collection[FindingCode]) -> 
         else estimate_drain(outlook, per_s, has_dead=bool(counts.dead))
     )
     if drain_eta.in_s < math.inf and counts.healthy < counts.total:
-        drain_eta = DrainEta(drain_eta.in_s, f"{drain_eta.text}, if their endpoints are healthy")
+        drain_eta = DrainEta(drain_eta.in_s, f"{drain_eta.text}; longer for failing or stopped endpoints")
     return DestinationRow(
         name=ALL_ENDPOINTS,
         state=state,

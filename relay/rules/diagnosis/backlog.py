@@ -166,16 +166,17 @@ class DrainEta(NamedTuple):
 def estimate_drain(outlook: Outlook | None, per_s: float, *, has_dead: bool, wait_s: float = 0.0) -> DrainEta:
     """Estimates when a backlog will be drained at `per_s` jobs per second, if sending resumes in `wait_s`."""
     if outlook is None:
-        return DrainEta(math.inf, "not known yet")
+        return DrainEta(math.inf, "no estimate yet")
     retry_s = max(outlook.retry_in_s or 0.0, wait_s)
     eta, blocker = _sendable_eta(outlook, per_s, retry_s), "dead letters" if has_dead else "scheduled jobs"
     if outlook.stuck and not retry_s and (outlook.stuck >= outlook.waiting or not eta.in_s):
         return DrainEta(math.inf, f"blocked by {blocker}")
     if outlook.busy_entities:
         entities = pluralize(outlook.busy_entities, "busy entity", "busy entities")
-        eta = DrainEta(eta.in_s, f"{eta.text}; limited by {entities}, so more replicas would not help")
+        limit = f"{entities} must be sent one job at a time, so more replicas would not help"
+        eta = DrainEta(eta.in_s, f"{eta.text}; {limit}")
     if outlook.stuck and eta.in_s < math.inf:
-        return DrainEta(math.inf, f"{eta.text}, except {outlook.stuck:,} behind {blocker}")
+        return DrainEta(math.inf, f"{eta.text}; {pluralize(outlook.stuck, 'job')} will stay blocked by {blocker}")
     return eta
 
 
@@ -189,17 +190,18 @@ def _sendable_eta(outlook: Outlook, per_s: float, retry_s: float) -> DrainEta:
         when = _format_estimate(retry_s)
         is_job_retry = retry_s == outlook.retry_in_s
         return DrainEta(
-            retry_s, f"with a retry in {when}, or sooner" if is_job_retry else f"not before a retry in {when}"
+            retry_s,
+            f"waiting for retries, due within {when}" if is_job_retry else f"waiting for the next try in {when}",
         )
     is_small = (outlook.overdue_s or 0.0) < _SMALL_BACKLOG_S and jobs <= max(1.0, _SMALL_BACKLOG_S * per_s)
     if is_small and not retry_s:
-        return DrainEta(0.0, "within seconds")
+        return DrainEta(0.0, "clears within seconds")
     if ends_in_s is not None:
-        return DrainEta(ends_in_s, f"in about {_format_estimate(ends_in_s)}")
+        return DrainEta(ends_in_s, f"clears in about {_format_estimate(ends_in_s)}")
     if change_per_s is None or change_per_s < 0:
-        return DrainEta(math.inf, "not known yet")
-    growth = f"{change_per_s:,.0f}/s" if change_per_s >= 10 else f"{math.ceil(60 * change_per_s):,}/min"
-    return DrainEta(math.inf, f"no estimate: growing by {growth}" if change_per_s else "no estimate: not shrinking")
+        return DrainEta(math.inf, "no estimate yet")
+    growth, unit = (round(change_per_s), "second") if change_per_s >= 10 else (math.ceil(60 * change_per_s), "minute")
+    return DrainEta(math.inf, f"growing by {pluralize(growth, 'job')} per {unit}" if growth else "not shrinking")
 
 
 def describe_next_try(outlook: Outlook | None, *, has_due: bool, wait_s: float) -> str | None:

@@ -12,14 +12,14 @@ from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
 _LIMIT_MESSAGES: Mapping[LimitKind, str] = {
-    "rate": "due jobs are waiting for the rate limit",
-    "payload": "a replica has reached payload_budget_bytes",
-    "total": "concurrency has reached max_in_flight_total",
-    "connections": "a replica has reached its connection_budget",
-    "resources": "a replica has run out of a system resource; see `resources_exhausted` in its log",
+    "rate": "slowed by the rate limit",
+    "payload": "slowed by payload_budget_bytes, a replica's memory limit for payloads",
+    "total": "slowed by max_in_flight_total, the limit on concurrent requests",
+    "connections": "slowed by connection_budget, a replica's limit on open connections",
+    "resources": "slowed because a replica has run out of a system resource; see `resources_exhausted` in its log",
 }
 #: The status text for a due job in a sleeping database, to which no replica is connected.
-WAITS_FOR_VISIT = "waits for the next visit or wake request"
+WAITS_FOR_VISIT = "waits for the next periodic check or wake request"
 # An overloaded receiver causes occasional circuit breaker or Retry-After waits. A wait shorter than this is reported as
 # throttling rather than as stopped deliveries.
 _BRIEF_WAIT_S = 5.0
@@ -105,28 +105,25 @@ def describe_blocker(condition: Condition | None) -> str | None:
         return "no connected replica has this destination configured"
     is_stopped = condition.affected >= condition.replicas and condition.wait_s >= _BRIEF_WAIT_S
     if condition.learned and not (condition.limit or condition.sifts or is_stopped):
-        return f"limited: the receiver is at capacity, so it is sent {format_learned_limit(condition.learned)}"
+        return f"slowed because the receiver is at capacity: {format_learned_limit(condition.learned)}"
     return _describe_wait(condition)
 
 
 def _describe_wait(condition: Condition) -> str | None:
     where = f" on {condition.affected} of {condition.replicas} replicas" if condition.replicas > 1 else ""
     error = f" ({condition.error.detail})" if condition.error else ""
-    limited = f"limited: {_LIMIT_MESSAGES[condition.limit]}" if condition.limit else None
+    limited = _LIMIT_MESSAGES[condition.limit] if condition.limit else None
     if condition.sifts:
-        return f"circuit open{where}{error}; untried jobs are still sent, and retries wait for a probe"
+        return f"requests are failing{where}{error}; new jobs are still tried, but retries are backing off"
     match condition.breaker:
         case "open":
-            return f"circuit open{where}{error}; next probe {_format_wait(condition.wait_s)}"
+            return f"requests are failing{where}{error}; backing off, next try {_format_wait(condition.wait_s)}"
         case "held":
-            return f"on hold{where}: the receiver sent Retry-After; next request {_format_wait(condition.wait_s)}"
+            return f"waiting{where} because the receiver sent Retry-After; next try {_format_wait(condition.wait_s)}"
         case "half_open":
-            probe = (
-                limited
-                if condition.limit in {"connections", "resources"}
-                else ("the circuit closes if the next probe succeeds")
-            )
-            return f"circuit half-open{where}{error}; {probe}"
+            is_limited = condition.limit in {"connections", "resources"}
+            recovery = limited if is_limited else "normal sending resumes once a request succeeds"
+            return f"recent requests failed{where}{error}; {recovery}"
     return limited
 
 

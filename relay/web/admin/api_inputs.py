@@ -77,7 +77,8 @@ class JobListParams(_Filters, _Status):
     """Only jobs that were discarded for this reason."""
     due: Annotated[str, choices(DUE_FILTERS)] = ""
     """Only pending jobs whose time has come (`now`) or has not (`later`). The latter wait for a retry (`retrying`) or
-    for their `run_at` (`scheduled`). Those that have `failed` wait for a retry, whether or not its time has come."""
+    for their `run_at` (`scheduled`). Those that have `failed` wait for a retry, whether or not its time has come.
+    `untried` jobs are due for their first attempt."""
     sort: Annotated[str, choices(SORTS)] = ""
     """By id instead."""
     limit: _Limit = 50

@@ -17,6 +17,7 @@ from relay.operator.jobs.search.listing import MAX_OPEN_JOBS
 from relay.operator.timeline.entity import MAX_TIMERS, EntityReader, TimerSearch
 from relay.operator.timeline.summary import find_delay_causes, format_totals, highlights
 from relay.web.admin.access import Session
+from relay.web.admin.due_retries import load_due_retry_buttons
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import entity_path
 from relay.web.admin.params import get_cursor, get_filters, get_text, parse_int
@@ -92,6 +93,7 @@ class EntityPage(Pages):
             results=await self._service.results(
                 [timeline.job.id for timeline in timelines if timeline.story.requests], session.role
             ),
+            due_retries=await load_due_retry_buttons(self._service.database, [timeline.job for timeline in timelines]),
             totals=format_totals(timelines),
             highlights=highlights(timelines, {holder.id: holder.behind for holder in lane_holders}, BEHIND_CAP),
             searched_back_to=await _searched_back_to(entity, search),

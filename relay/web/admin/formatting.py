@@ -37,15 +37,6 @@ def strip_status(error: str, status: int | None) -> str:
     return error.removeprefix("answered ").removeprefix(f"{status}").lstrip(" ,:") if status else error
 
 
-def backlog_trend(estimate: str) -> str:
-    """Rewords an estimate from the "Backlog ends" column so that it makes sense without the column header."""
-    if estimate.startswith(("in ", "within ")):
-        return f"clears {estimate}"
-    if estimate.startswith("with a retry in "):
-        return estimate.replace("with a retry in", "retry within").replace(", or sooner", "")
-    return estimate.removeprefix("not before a ").removeprefix("no estimate: ").replace("not known", "no estimate")
-
-
 def timestamp(at: datetime | None, same_day_as: datetime | None = None) -> str:
     """Returns a <time> element such as `2 Jan, 08:51:39` in UTC. Omits the date if `same_day_as` has the same date."""
     if at is None or at in {times.EARLIEST, times.LATEST}:
@@ -94,7 +85,6 @@ def _format_detail(value: object) -> str:
 
 FILTERS: dict[str, Callable[..., str]] = {
     "audit_details": audit_details,
-    "backlog_trend": backlog_trend,
     "capitalize_first": capitalize_first,
     "elapsed": format_elapsed,
     "exact_duration": times.exact_duration,

@@ -25,6 +25,7 @@ from relay.operator.status.traffic import PERIODS
 from relay.operator.timeline.loader import load_numbered_requests
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import with_absolute_times
+from relay.web.admin.due_retries import load_due_retry_buttons
 from relay.web.admin.findings import example_jobs
 from relay.web.admin.guard import Guard
 from relay.web.admin.links import jobs_path
@@ -48,7 +49,6 @@ _PAGE_SIZE = 50
 _RECENT_JOBS = 8
 # Pages of job history scanned per request when a search continues. The first request scans only one, to load quickly.
 _PAGES = 20
-_MAX_BODY_CHARS = 65_536
 _MAX_ATTEMPTS_SHOWN = 100
 _ATTEMPT_FILTERS = ("destination", "entity")
 # Filters that define a tab of the job list. They are dropped when the user switches tabs.
@@ -255,8 +255,8 @@ class OutboxPages(Pages):
             entries=collapse_timeline(job, view.shown.timeline),
             responses=group_responses(job),
             max_attempts=job.max_attempts or self._service.max_attempts(job.destination or ""),
+            due_retries=await load_due_retry_buttons(self._service.database, [job]),
             trace_id=producer_trace_id(job),
-            max_body_chars=_MAX_BODY_CHARS,
             is_partial_search=request.query_params.get("partial") == "1",
         )
 

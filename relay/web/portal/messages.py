@@ -1,8 +1,6 @@
 """Customer-facing text for states and failures. Messages written for operators must never appear in the portal."""
 
 import itertools
-import json
-import re
 from collections.abc import Sequence
 from datetime import datetime
 
@@ -55,10 +53,6 @@ _ERROR_MESSAGES: dict[FailureCode | DisabledCode | FieldErrorCode, str] = {
     FieldErrorCode.INVALID: "Correct the highlighted field.",
     FieldErrorCode.LIMIT_REACHED: "You have reached the endpoint limit. Delete an endpoint first.",
 }
-# Longer JSON is not indented, because the time to indent and to render it grows with its size.
-_MAX_JSON_CHARS = 65_536
-_JSON_PART = re.compile(r'"(?:[^"\\]|\\.)*"|[{\[]\s*[}\]]|[{}\[\],:]|[^\s{}\[\],:"]+')
-_MAX_INDENT_DEPTH = 16
 
 
 def status_label(status: str, attempts: int = 0) -> Label:
@@ -180,28 +174,3 @@ def format_period(seconds: float) -> str:
     units = ((86_400, "day"), (3_600, "hour"), (60, "minute"))
     unit_s, unit = next((candidate for candidate in units if seconds >= 2 * candidate[0]), (1, "second"))
     return exact_duration(seconds) if seconds % unit_s else pluralize(int(seconds // unit_s), unit)
-
-
-def indent_json(text: str) -> str:
-    """Pretty-prints JSON without reformatting its numbers. Returns invalid or very long JSON unchanged."""
-    if len(text) > _MAX_JSON_CHARS or not _is_json(text):
-        return text
-    parts, depth = [], 0
-    for part in _JSON_PART.findall(text):
-        depth += (part in {"{", "["}) - (part in {"}", "]"})
-        new_line = "\n" + "  " * min(depth, _MAX_INDENT_DEPTH)
-        if part in {"{", "[", ","}:
-            parts.append(part + new_line)
-        elif part in {"}", "]"}:
-            parts.append(new_line + part)
-        else:
-            parts.append(": " if part == ":" else part)
-    return "".join(parts)
-
-
-def _is_json(text: str) -> bool:
-    try:
-        json.loads(text)
-    except (ValueError, RecursionError):
-        return False
-    return True

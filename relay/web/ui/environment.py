@@ -4,6 +4,7 @@ from jinja2 import ChoiceLoader, Environment, PackageLoader, PrefixLoader, Stric
 from starlette.staticfiles import StaticFiles
 
 from relay.web.ui.filters import FILTERS, display_text
+from relay.web.ui.json_indent import MAX_CHARS
 
 _SHARED = "relay.web.ui"
 
@@ -23,6 +24,7 @@ def environment(package: str) -> Environment:
         lstrip_blocks=True,
     )
     templates.filters.update(FILTERS)
+    templates.globals["max_body_chars"] = MAX_CHARS
     return templates
 
 

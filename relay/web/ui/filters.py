@@ -9,6 +9,7 @@ from markupsafe import Markup, escape
 from relay.text import times
 from relay.text.counts import pluralize
 from relay.text.escaping import escape_control_chars
+from relay.web.ui.json_indent import indent_json
 
 _MISSING = "–"
 _UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
@@ -95,6 +96,7 @@ FILTERS: dict[str, Callable[..., str]] = {
     "count": count,
     "pluralize": pluralize,
     "abbreviate": abbreviate,
+    "indent_json": indent_json,
     "multiline": multiline,
     "verbatim": verbatim,
 }

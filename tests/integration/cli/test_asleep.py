@@ -14,7 +14,7 @@ from tests.support.queries import Connection
 __all__ = ["_second", "dsns", "shards"]  # fixtures
 
 AUDIT = "  audit: {url: 'http://127.0.0.1:9/audit', topics: ['*'], signed: false}\n"
-WAITS = "waits for the next visit or wake request"
+WAITS = "waits for the next periodic check or wake request"
 STOPPED_S = 631
 
 
@@ -80,7 +80,7 @@ async def test_resume_dry_run_reports_that_jobs_could_start_at_the_next_periodic
     await insert()
     await relay("pause", "billing")
     await connection.execute(VISIT, [0])
-    assert "1 due job could start at the next visit" in (await relay("resume", "billing", "--dry-run")).out
+    assert "1 due job could start at the next periodic check" in (await relay("resume", "billing", "--dry-run")).out
 
 
 async def test_resume_with_now_option_reports_that_it_waits_for_the_next_periodic_check(

@@ -101,7 +101,7 @@ async def test_status_text_shows_diagnosed_problems_destinations_and_replicas(re
         ["late", "0/s", "8", "2"], ["paused", "0.5/s", "1", "0"], ["retired", "0/s", "0", "0"],
         ["unknown", "0/s", "1", "0"],
     ]  # fmt: skip
-    assert cells(result.out, "search")["BACKLOG ENDS"] == "stalled while paused"
+    assert cells(result.out, "search")["BACKLOG"] == "stuck until resumed"
     assert "  paused: reindexing" in lines
     assert "  cause:  2 unrouted jobs, the first with the topic nobody.asked" in lines
     assert lines[-1] == f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)"
@@ -120,7 +120,7 @@ async def test_status_and_job_show_commands_explain_a_delay_caused_by_a_retry_af
         "FROM generate_series(1, 2) n",
         (TRACE,),
     )
-    cause = "on hold on 2 of 2 replicas: the receiver sent Retry-After; next request in"
+    cause = "waiting on 2 of 2 replicas because the receiver sent Retry-After; next try in"
     text = (await relay("status", "--details")).out
     assert cause in text
     assert f"billing     2026-01-02 03:04:05Z  {TRACE}  status: answered 503" in text

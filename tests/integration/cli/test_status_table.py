@@ -33,7 +33,7 @@ async def billing(relay: Relay) -> dict[str, str]:
 async def test_job_scheduled_for_tomorrow_is_not_counted_as_backlog(relay: Relay, insert: Insert) -> None:
     await insert(**TOMORROW)
     row = await billing(relay)
-    assert (row["WAITING"], row["OLDEST"], row["BACKLOG ENDS"]) == ("0", "-", "no backlog, only scheduled jobs")
+    assert (row["WAITING"], row["OLDEST"], row["BACKLOG"]) == ("0", "-", "no backlog, only scheduled jobs")
 
 
 @pytest.mark.parametrize("attempts", [FAILED, {}], ids=["charged", "not charged"])
@@ -43,7 +43,7 @@ async def test_backlog_estimate_shows_the_time_of_a_pending_retry(
     await insert(**attempts)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '47 h 30 min'")
     row = await billing(relay)
-    assert (row["WAITING"], row["BACKLOG ENDS"]) == ("1", "with a retry in 2 d, or sooner")
+    assert (row["WAITING"], row["BACKLOG"]) == ("1", "waiting for retries, due within 2 d")
 
 
 async def test_failing_destination_shows_the_time_of_its_next_attempt(
@@ -53,14 +53,14 @@ async def test_failing_destination_shows_the_time_of_its_next_attempt(
     for hours in (47.5, 100, 200):
         await insert(**FAILED, run_at=f"now() + interval '{hours} h'")
     await connection.execute("UPDATE outbox.destination SET failing_since = now() - interval '1 h'")
-    assert (await billing(relay))["BACKLOG ENDS"] == "stalled while failing; next try within 2 d"
+    assert (await billing(relay))["BACKLOG"] == "stuck until requests succeed; next try within 2 d"
 
 
 async def test_backlog_estimate_reports_jobs_blocked_by_dead_letters(relay: Relay, insert: Insert) -> None:
     await insert(entity_key="order", **DEAD)
     await insert(entity_key="order", **LATE)
     row = await billing(relay)
-    assert [row[each] for each in ("WAITING", "OLDEST", "DEAD", "BACKLOG ENDS")] == [
+    assert [row[each] for each in ("WAITING", "OLDEST", "DEAD", "BACKLOG")] == [
         "1", "1 d late", "1", "blocked by dead letters",
     ]  # fmt: skip
 

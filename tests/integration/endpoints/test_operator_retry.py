@@ -95,3 +95,19 @@ async def test_failing_endpoint_page_shows_retry_now_only_to_admins(
         form = {"form_token": form_token(await admin.get(link)), "destination": name}
         assert "1 job was retried" in (await admin.post("/admin/jobs/retry", data=form)).text
     assert await is_loadable(acme, name)
+
+
+async def test_page_of_a_due_job_shows_retry_now_only_while_its_endpoint_waits_for_a_probe(
+    acme: TenantScope, database: str, connection: Connection
+) -> None:
+    name = await create_endpoint(acme)
+    await job(connection, "acme")
+    [(job_id,)] = await rows(connection, "UPDATE outbox.job SET claims = 1 WHERE status = 'pending' RETURNING id")
+    async with site(database, endpoints=POLICY) as found, found.browser() as admin:
+        await log_in(admin, TOKENS["admin"], name="Ada")
+        assert "Retry now" not in (await admin.get(f"/admin/jobs/{job_id}")).text
+        await connection.execute(PROBING)
+        [link] = re.findall('href="([^"]*)">Retry now', (await admin.get(f"/admin/jobs/{job_id}")).text)
+        form = {"form_token": form_token(await admin.get(link)), "ids": str(job_id)}
+        assert "1 job was retried" in (await admin.post("/admin/jobs/retry", data=form)).text
+    assert await is_loadable(acme, name)

@@ -8,7 +8,6 @@ from aiohttp import web
 
 from relay.operator.endpoints import changes, history, viewing
 from relay.operator.endpoints.secret_rotation import show_secret
-from relay.web.portal.messages import indent_json
 from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, URL, create_endpoint, job, record_failure, with_policy
 from tests.support.queries import rows
 from tests.support.web.portal import event, site, text
@@ -256,13 +255,6 @@ async def test_bulk_resend_stopped_by_the_quota_offers_a_form_to_continue(acme, 
         after = re.search(r'name="after" value="([^"]+)"', first.text)[1]
         second = await customer.post(f"/endpoints/{name}/resend", {"since": "1h", "after": after})
     assert "1 event will be sent again. Resend" in text(second)
-
-
-def test_indent_json_preserves_numbers_strings_and_duplicate_keys():
-    written = '{"a":[1.10,12345678901234567890.5e1,{ }],"b":"{,\\" :]","a":null}'
-    lines = ["{", '  "a": [', "    1.10,", "    12345678901234567890.5e1,", "    { }", "  ],", '  "b": "{,\\" :]",']
-    assert indent_json(written).split("\n") == [*lines, '  "a": null', "}"]
-    assert indent_json("not {json}") == "not {json}"
 
 
 async def test_secret_page_links_to_the_standard_webhooks_libraries(acme, customer):

@@ -57,7 +57,7 @@ PARAMETERS = {
     "idempotency_key": (0.1, ["k0", "k1"]),
     "discard_reason": (0.03, ["expired"]),
     "payload": (0.1, ["$.n == 1"]),
-    "due": (0.1, ["now", "later", "retrying", "scheduled", "failed"]),
+    "due": (0.1, ["now", "later", "retrying", "scheduled", "failed", "untried"]),
     "sort": (0.3, ["newest", "oldest"]),
 }
 CONDITIONS = {
@@ -74,6 +74,7 @@ CONDITIONS = {
     "payload": "payload::jsonb @@ %(payload)s::jsonpath",
     "due": """status = 'pending' AND CASE %(due)s::text
                   WHEN 'now' THEN run_at <= now() WHEN 'later' THEN run_at > now() WHEN 'failed' THEN attempts > 0
+                  WHEN 'untried' THEN run_at <= now() AND attempts = 0
                   WHEN 'retrying' THEN run_at > now() AND attempts > 0 ELSE run_at > now() AND attempts = 0 END""",
     "sort": "true",
 }

@@ -103,6 +103,17 @@ async def test_count_and_list_of_each_tab_cover_the_jobs_that_match_the_filters(
         assert [len(await listed_job_ids(viewer, link)) for link, _, _ in found] == counts
 
 
+async def test_due_retry_is_counted_on_only_one_tab(viewer: httpx.AsyncClient, connection: Connection) -> None:
+    await connection.execute(
+        "INSERT INTO outbox.job (destination, topic, payload, attempts, claims, run_at)"
+        " SELECT 'billing', 'a', '{}', n, n, now() + hours * interval '1 h'"
+        " FROM (VALUES (1, 0), (1, 3), (0, 4), (0, 0)) AS v (n, hours)"
+    )
+    counts = await tabs(viewer, "")
+    assert [counts[name] for name in ("Pending", "Retrying", "Scheduled")] == ["1", "2", "1"]
+    assert len(await listed_job_ids(viewer, "/admin/jobs?status=pending&due=now")) == 2
+
+
 async def test_retrying_tab_lists_failed_jobs_whether_or_not_they_are_due(
     viewer: httpx.AsyncClient, connection: Connection
 ) -> None:

@@ -172,7 +172,7 @@ async def test_overview_and_destination_pages_show_why_delivery_has_stopped(
     assert seeded
     for path in ("/admin/", "/admin/destinations", "/admin/destinations/billing"):
         page = (await admin.get(path)).text
-        assert re.search(r"Circuit open.*; next probe in \d+ s", page)
+        assert re.search(r"Requests are failing.*; backing off, next try in \d+ s", page)
         assert "503 Service Unavailable" in page
     assert "Paused (their maintenance" in (await admin.get("/admin/destinations/shipping")).text
 

@@ -57,7 +57,9 @@ async def test_overview_shows_findings_backlog_and_traffic_chart(window: OpenWin
 async def test_overview_shows_all_destinations_without_scrolling_on_a_laptop(window: OpenWindow) -> None:
     async with window() as page:
         table = page.get_by_role("table", name="Destinations")
-        await expect(table.get_by_role("row").nth(1)).to_contain_text(re.compile(r"billing\s+Failing\s+Circuit open"))
+        await expect(table.get_by_role("row").nth(1)).to_contain_text(
+            re.compile(r"billing\s+Failing\s+Requests are failing")
+        )
         for row in await table.get_by_role("row").all():
             await expect(row).to_be_in_viewport(ratio=0.99)
 
@@ -222,7 +224,7 @@ async def test_retry_now_on_the_destination_page_records_a_retry_and_a_resume(
 ) -> None:
     async with window() as page:
         await page.goto("/admin/destinations/billing")
-        await expect(page.locator(".lead")).to_contain_text("Circuit open")
+        await expect(page.locator(".lead")).to_contain_text("Requests are failing")
         await page.get_by_role("link", name="Retry now").click()
         await page.get_by_role("button", name="Retry billing now").click()
         await expect(page.locator("main")).to_contain_text("Immediately")
@@ -243,18 +245,24 @@ async def test_viewer_role_sees_no_controls_that_change_data(window: OpenWindow)
 async def test_markup_in_a_payload_is_shown_as_text(window: OpenWindow, seeded: Seeded) -> None:
     async with window() as page:
         await page.goto(f"/admin/jobs/{seeded.loose[0]}")
-        await expect(page.get_by_label("Payload")).to_have_text(MARKUP)
+        await expect(page.get_by_label("Payload")).to_contain_text(MARKUP.strip("{}"))
         assert await page.locator("main script, main img").count() == 0
         assert await page.title() == f"Job {seeded.loose[0]} · Relay"
 
 
-async def test_payload_is_copied_to_the_clipboard(window: OpenWindow, seeded: Seeded) -> None:
+async def test_payload_is_shown_indented_and_copied_exactly(
+    window: OpenWindow, seeded: Seeded, connection: Connection
+) -> None:
+    payload = '\n{"a":1.10,\r\n\t"a":"\'<b>&amp;\\u00e9\x85\u202e😀"}\r'
+    await connection.execute("UPDATE outbox.job SET payload = %s::json WHERE id = %s", (payload, seeded.loose[0]))
     async with window() as page:
         await page.context.grant_permissions(["clipboard-read", "clipboard-write"])
         await page.goto(f"/admin/jobs/{seeded.loose[0]}")
-        await page.get_by_role("button", name="Copy").first.click()
+        shown = await page.get_by_label("Payload").text_content()
+        assert shown == '{\n  "a": 1.10,\n  "a": "\'<b>&amp;\\u00e9\\x85\\u202e😀"\n}'
+        await page.locator("button[data-copy=payload]").click()
         await page.get_by_role("button", name="Copied").wait_for()
-        assert await page.evaluate("navigator.clipboard.readText()") == MARKUP
+        assert await page.evaluate("navigator.clipboard.readText()") == payload
 
 
 async def test_redrive_works_with_the_keyboard_alone(

@@ -36,7 +36,7 @@ async def test_page_keeps_its_content_and_shows_a_notice_while_the_database_is_a
         await page.get_by_label("Refresh every").check()
         known.states[""] = ASLEEP
         await page.clock.run_for(11_000 if content == "#live" else 2_000)
-        await expect(page.locator("#asleep")).to_contain_text("next visit in 3 min")
+        await expect(page.locator("#asleep")).to_contain_text("next check in 3 min")
         await expect(page.locator(content)).to_contain_text("billing")
         known.states[""] = AWAKE
         await page.clock.run_for(10_000 if content == "#live" else 2_000)

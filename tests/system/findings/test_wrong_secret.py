@@ -40,7 +40,7 @@ async def test_dashboard_and_status_still_show_the_last_error_after_a_replica_re
     findings, _, rest = (page := await it.page("/")).partition("<caption>Destinations")
     table = rest.partition("</table>")[0]
     assert "401 Unauthorized" in findings
-    assert [each for each in (">Failing<", ">23<", "stalled while failing") if each not in table] == []
+    assert [each for each in (">Failing<", ">23<", "Stuck until requests succeed") if each not in table] == []
     assert page.index("<caption>Destinations") < page.index('class="charts"')
     details = (await it.command("status", "--details")).output
     assert re.search(r"LAST ERROR.*\nshop .* status: 401 Unauthorized", details)

@@ -101,7 +101,9 @@ def test_due_job_reports_that_only_some_replicas_have_its_destination_configured
 def test_due_job_reports_an_open_circuit_only_if_it_is_open_on_all_replicas(affected: int) -> None:
     text = explain_job(PLAIN, max_attempts=12, condition=Condition(2, "open", affected, 12.0), replicas=2)
     waits = (
-        "circuit open on 2 of 2 replicas; next probe in 12 s" if affected == 2 else "waiting for a free slot at billing"
+        "requests are failing on 2 of 2 replicas; backing off, next try in 12 s"
+        if affected == 2
+        else "waiting for a free slot at billing"
     )
     assert text == f"due for 3 s; {waits}"
 
@@ -189,7 +191,7 @@ def test_due_endpoint_job_distinguishes_a_sleeping_database_from_missing_replica
     assert [
         explain_endpoint_job(PLAIN, endpoint, max_attempts=12, replicas=0, asleep=each) for each in (True, False)
     ] == [
-        "due for 3 s; the database is sleeping, so the job waits for the next visit or wake request",
+        "due for 3 s; the database is sleeping, so the job waits for the next periodic check or wake request",
         "due for 3 s; no replica is connected",
     ]
 

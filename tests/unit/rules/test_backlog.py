@@ -22,19 +22,25 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
 @pytest.mark.parametrize(
     ("count", "sentence"),
     [
-        (DRAINS, "in about 10 min"),
-        (replace(DRAINS, change_per_s=0.5), "no estimate: growing by 30/min"),
-        (replace(DRAINS, change_per_s=0.0), "no estimate: not shrinking"),
-        (replace(DRAINS, change_per_s=None), "not known yet"),
+        (DRAINS, "clears in about 10 min"),
+        (replace(DRAINS, change_per_s=0.5), "growing by 30 jobs per minute"),
+        (replace(DRAINS, change_per_s=0.0), "not shrinking"),
+        (replace(DRAINS, change_per_s=None), "no estimate yet"),
         (replace(DRAINS, stuck=60_000, sendable=0), "blocked by dead letters"),
-        (replace(DRAINS, stuck=6_000, sendable=54_000), "in about 9 min, except 6,000 behind dead letters"),
-        (replace(DRAINS, retrying=1, retry_in_s=3_470.0), "with a retry in 58 min, or sooner"),
-        (replace(DRAINS, retrying=1, retry_in_s=30.0), "in about 10 min"),
-        (replace(DRAINS, retrying=1, retry_in_s=5.0, change_per_s=2.88), "no estimate: growing by 173/min"),
-        (replace(DRAINS, retrying=1), "not known yet"),
-        (JobCounts(due=3, sendable=3, late_s=0.1, overdue_s=0.1, change_per_s=0.05), "within seconds"),
-        (replace(BUSY, longest_change_per_s=-10.0), "in about 10 min"),
-        (BUSY, "in about 20 min; limited by 2 busy entities, so more replicas would not help"),
+        (
+            replace(DRAINS, stuck=6_000, sendable=54_000),
+            "clears in about 9 min; 6,000 jobs will stay blocked by dead letters",
+        ),
+        (replace(DRAINS, retrying=1, retry_in_s=3_470.0), "waiting for retries, due within 58 min"),
+        (replace(DRAINS, retrying=1, retry_in_s=30.0), "clears in about 10 min"),
+        (replace(DRAINS, retrying=1, retry_in_s=5.0, change_per_s=2.88), "growing by 173 jobs per minute"),
+        (replace(DRAINS, retrying=1), "no estimate yet"),
+        (JobCounts(due=3, sendable=3, late_s=0.1, overdue_s=0.1, change_per_s=0.05), "clears within seconds"),
+        (replace(BUSY, longest_change_per_s=-10.0), "clears in about 10 min"),
+        (
+            BUSY,
+            "clears in about 20 min; 2 busy entities must be sent one job at a time, so more replicas would not help",
+        ),
     ],
 )
 def test_drain_estimate_gives_a_time_or_the_reason_why_there_is_none(count: JobCounts, sentence: str) -> None:
@@ -48,7 +54,9 @@ def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_retry_af
     )
 
 
-@pytest.mark.parametrize(("jobs", "text"), [(493, "no estimate: growing by 3/min"), (3, "not before a retry in 5 s")])
+@pytest.mark.parametrize(
+    ("jobs", "text"), [(493, "growing by 3 jobs per minute"), (3, "waiting for the next try in 5 s")]
+)
 def test_backlog_growth_is_reported_while_sending_is_delayed_unless_the_backlog_is_tiny(jobs: int, text: str) -> None:
     found = build_outlook(JobCounts(due=jobs, sendable=jobs, change_per_s=0.05), jobs, is_sending=False)
     assert estimate_drain(found, 0.0, has_dead=False, wait_s=5.0).text == text

@@ -220,8 +220,8 @@ def _skip_ahead(last: Row, due: DueFilter | None) -> Position:
     jobs can therefore jump over a large backlog.
     """
     position = last.into(Position)
-    is_wrong_range = due == "scheduled" if last.retry else due in {"failed", "retrying", "early"}
-    if is_wrong_range or (due == "early" and not last.is_due):
+    is_wrong_range = due in {"scheduled", "untried"} if last.retry else due in {"failed", "retrying", "early"}
+    if is_wrong_range or (due in {"early", "untried"} and not last.is_due):
         return position._replace(run_at="infinity", id=MAX_ID)
     if last.is_due and due in {"later", "retrying", "scheduled"}:
         return position._replace(run_at=last.now, id=MAX_ID)

@@ -168,7 +168,7 @@ async def add_open_jobs(database: Database, selection: Selection, page: JobPage,
 
 
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:
-    """Counts the selected jobs per status, and for the `due` filters `now`, `failed` and `scheduled`.
+    """Counts the selected jobs per status, and for the `due` filters `untried`, `failed` and `scheduled`.
 
     Each count stops at COUNT_CAP.
     """
@@ -188,7 +188,7 @@ async def count_jobs(database: Database, selection: Selection) -> dict[str, JobC
     counts: dict[str, JobCount] = {status: await count(JobQuery(selection, status)) for status in STATUSES}
     pending, blocked = counts["pending"], counts["blocked"]
     counts[WAITING] = JobCount(pending.jobs + blocked.jobs, pending.more or blocked.more)
-    for due in ("now", "failed", "scheduled"):
+    for due in ("untried", "failed", "scheduled"):
         counts[due] = await count(JobQuery(selection, "pending", due)) if pending.jobs else pending
     return counts
 

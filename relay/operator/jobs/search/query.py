@@ -10,17 +10,17 @@ from relay.operator.jobs.selection import Selection
 
 #: `waiting` means pending or blocked. `finished` means done or discarded.
 StatusFilter = JobStatus | Literal["waiting", "finished"]
-#: Subsets of the pending jobs, which job_filter.sql defines. `failed` matches every job that awaits a retry, and is
-#: the dashboard's "Retrying" tab. `retrying` matches only retries that are not yet due. `early` matches jobs that are
-#: due for an early try, before their planned attempt.
-DueFilter = Literal["now", "later", "retrying", "scheduled", "failed", "early"]
+#: Subsets of the pending jobs, which job_filter.sql defines. `untried`, `failed` and `scheduled` do not overlap, and
+#: are the dashboard's tabs. `failed` matches every job that awaits a retry, and `retrying` only those not yet due.
+#: `early` matches jobs that are due for an early try, before their planned attempt.
+DueFilter = Literal["now", "later", "retrying", "scheduled", "failed", "untried", "early"]
 Sort = Literal["newest", "oldest"]
 
 WAITING: StatusFilter = "waiting"
 STATUSES: tuple[JobStatus, ...] = ("pending", "running", "blocked", "done", "dead", "discarded", "unrouted")
 # The values that users can choose. `finished` and `early` are internal.
 STATUS_FILTERS: tuple[StatusFilter, ...] = (*STATUSES, WAITING)
-DUE_FILTERS: tuple[DueFilter, ...] = ("now", "later", "retrying", "scheduled", "failed")
+DUE_FILTERS: tuple[DueFilter, ...] = ("now", "later", "retrying", "scheduled", "failed", "untried")
 SORTS: tuple[Sort, ...] = get_args(Sort)
 
 

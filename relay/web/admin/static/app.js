@@ -116,7 +116,7 @@ async function continueSearch(notice) {
 for (const button of navigator.clipboard ? document.querySelectorAll("button[data-copy]") : []) {
   button.hidden = false;
   button.addEventListener("click", async () => {
-    const text = document.getElementById(button.dataset.copy).textContent;
+    const text = JSON.parse(button.dataset.original);
     button.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Copy failed");
     setTimeout(() => (button.textContent = "Copy"), 2000);
   });

@@ -8,11 +8,13 @@ for (const button of document.querySelectorAll("button[data-copy]")) {
   const source = document.getElementById(button.dataset.copy);
   button.hidden = false;
   button.addEventListener("click", async () => {
-    getSelection().selectAllChildren(source);
+    const text = button.dataset.original ? JSON.parse(button.dataset.original) : source.textContent;
     try {
-      await navigator.clipboard.writeText(source.textContent);
+      await navigator.clipboard.writeText(text);
       button.textContent = "Copied";
     } catch {
+      source.textContent = text; // removes the indentation of a payload
+      getSelection().selectAllChildren(source);
       button.textContent = "Selected; copy it now"; // e.g. an iframe without allow="clipboard-write"
     }
   });

@@ -56,7 +56,7 @@ async def test_database_list_shows_1000_sleeping_databases_without_connecting_to
     Draft202012Validator(schema).validate({**answer, "databases": answer["databases"][:2]})
     assert "Nothing needs attention in 1,001 databases" in page
     assert "1,000 of 1,001 databases are sleeping" in page
-    assert "last seen 2 min ago, next visit in 3 min" in page
+    assert "last seen 2 min ago, next check in 3 min" in page
 
 
 async def test_state_of_a_sleeping_database_depends_on_cached_problems_and_missed_checks() -> None:
@@ -98,7 +98,7 @@ async def test_auto_refresh_shows_a_sleep_notice_without_connecting_to_the_datab
         await log_in(viewer, TOKENS["viewer"])
         for path in ("/", "/attempts"):
             answer = await viewer.get(base + path, headers={REFRESH_HEADER: "1"})
-            assert "This database is sleeping: last seen 2 min ago, next visit in 3 min" in answer.text
+            assert "This database is sleeping: last seen 2 min ago, next check in 3 min" in answer.text
     assert silent.connections == []
 
 

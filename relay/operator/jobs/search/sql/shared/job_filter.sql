@@ -8,6 +8,7 @@ AND (%(due)s::text IS NULL
          AND CASE %(due)s::text
              WHEN 'now' THEN j.run_at <= now()
              WHEN 'later' THEN j.run_at > now()
+             WHEN 'untried' THEN j.attempts = 0 AND j.run_at <= now()
              WHEN 'scheduled' THEN j.attempts = 0 AND j.run_at > now()
              WHEN 'retrying' THEN j.attempts > 0 AND j.run_at > now()
              WHEN 'failed' THEN j.attempts > 0
