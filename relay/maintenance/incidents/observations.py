@@ -1,6 +1,7 @@
 """Converts gauges and diagnosed problems (findings) into the observations that open and close incidents. No I/O."""
 
 from collections.abc import Collection, Iterable
+from dataclasses import replace
 
 from relay.model.captures import ERROR_DESTINATION
 from relay.model.finding import Finding, FindingCode
@@ -71,7 +72,7 @@ def observe(status: Status, facts: FindingFacts, *, only_events: Collection[str]
     # Findings are sorted by severity, so `setdefault` keeps the worst finding of each subject.
     for each in status.findings:
         if each.code in INCIDENT_CODES and each.destination is None:
-            observations.setdefault(_subject(each), Problem(each, size=_outbox_problem_size(each, status)))
+            observations.setdefault(_subject(each), _observe_outbox(each, status, facts))
         elif each.code in INCIDENT_CODES and each.subject not in only_events:
             observations.setdefault(each.subject, _observe_destination(each, destinations[each.subject], status, facts))
         elif each.code in _ESCALATED or (each.code == "dead_letters" and _blocks_jobs(destinations[each.subject])):
@@ -90,14 +91,18 @@ def _blocks_jobs(destination: DestinationStatus) -> bool:
     return bool(destination.standing_lanes and blocked_jobs)
 
 
-def _outbox_problem_size(finding: Finding, status: Status) -> ProblemSize | None:
-    """Returns the size of a problem without a destination. Timers and broken captures have no count of jobs."""
+def _observe_outbox(finding: Finding, status: Status, facts: FindingFacts) -> Problem:
+    """Observes a problem without a destination. Timers and broken captures have no count of jobs."""
     if finding.code == "jobs_unrouted":
-        return ProblemSize(status.unrouted, status.unrouted_more)
+        # The event omits the finding's cause, but its remedy refers to the topic.
+        topic = f" (first topic: {facts.unrouted_topic})" if facts.unrouted_topic else ""
+        size = ProblemSize(status.unrouted, status.unrouted_more)
+        return Problem(replace(finding, headline=finding.headline + topic), size=size)
     if finding.code == "capture_rows_unusable":
         [unusable] = (each for each in status.destinations if each.name == ERROR_DESTINATION)
-        return ProblemSize(unusable.due + unusable.later, unusable.display_cap("due", "later") is not None)
-    return None
+        size = ProblemSize(unusable.due + unusable.later, unusable.display_cap("due", "later") is not None)
+        return Problem(finding, size=size)
+    return Problem(finding)
 
 
 def _observe_destination(

@@ -74,8 +74,11 @@ class _Event:
             case "relay.destination.recovered":
                 return f"{name} has recovered and is accepting jobs again."
             case "relay.destination.paused":
-                until = f" until {self._time('until')}" if self._data["until"] else ""
-                return f"{name} is paused{until}{self._reason()}. {status}"
+                reason = self._reason()
+                until = self._data["until"] and f"until {self._time('until')}"
+                # `relay pause --for` appends the end time to the reason, where shortening can remove it.
+                end = f" ({until})" if until and until not in reason else ""
+                return f"{name} is paused{reason}{end}. {status}"
             case "relay.destination.resumed":
                 return f"{name} is no longer paused."
         return None
@@ -93,21 +96,21 @@ class _Event:
         return None
 
     def _describe_jobs(self, topic: str) -> str | None:
-        name, list_dead = self._name, self._suggest("dead list --destination")
+        name, groups = self._name, self._suggest("dead groups --destination")
         match topic:
             # These two omit `count`. With `latest_only`, it would not include the jobs of the skipped events.
             case "relay.job.dead":
-                return f"{name} has new dead letters, including job {self._first_job()}{self._reason()}. {list_dead}"
+                return f"{name} has new dead letters, including job {self._first_job()}{self._reason()}. {groups}"
             case "relay.entity.blocked":
-                return f"{name} has dead letters that block later jobs, including job {self._first_job()}. {list_dead}"
+                return f"{name} has dead letters that block later jobs, including job {self._first_job()}. {groups}"
             case "relay.job.delayed":
                 return self._describe_delay()
             case "relay.job.recovered" if name:
-                return f"{name} no longer has delayed jobs. The problem began at {self._time('since')}."
+                return f"{name} no longer has delayed jobs. The problem was detected at {self._time('since')}."
             case "relay.job.recovered":
                 subject = self._text("subject")
                 subject = _INCIDENT_SUBJECTS.get(subject) or subject.replace("table:", "the capture of ", 1)
-                return f"The problem with {subject} is over. It began at {self._time('since')}."
+                return f"The problem with {subject} is over. It was detected at {self._time('since')}."
         return None
 
     def _describe_delay(self) -> str:
@@ -130,7 +133,7 @@ class _Event:
                     result += f", {pluralize(data['dead'], 'dead letter')}"
                 summary = f"Replay {data['replay']:d} to {name} {'was stopped' if data['stopped'] else 'has finished'}"
                 return f"{summary}: {result}." + (
-                    f" {self._suggest('dead list --destination')}" if data["dead"] else ""
+                    f" {self._suggest('dead groups --destination')}" if data["dead"] else ""
                 )
             case "relay.backfill.finished":
                 jobs = pluralize(data["jobs"], "job")

@@ -112,6 +112,14 @@ async def test_job_delayed_event_includes_the_topic_and_database_but_no_response
     assert "payments_2027" not in json.dumps(payload)
 
 
+async def test_job_delayed_event_about_unrouted_jobs_names_their_topic(connection, pool):
+    await prepare(connection, healthy=True)
+    await connection.execute(CAUSES["jobs_unrouted"][1])
+    await check_twice(pool)
+    query = "SELECT payload #>> '{data,headline}' FROM outbox.job WHERE destination = 'ops'"
+    assert await rows(connection, query) == [("1 job has no destination (first topic: typo)",)]
+
+
 async def test_concurrent_checks_write_one_event(connection, pool):
     await prepare(connection)
     for _ in range(2):

@@ -24,13 +24,20 @@ def test_outage_summary_has_the_duration_the_error_and_a_command():
 
 def test_dead_letter_summary_names_one_job_and_no_total():
     assert summary("relay.job.dead", count=2, job_ids=[4711, 4712], why=None) == (
-        "crm has new dead letters, including job 4711. Run `relay dead list --destination crm`."
+        "crm has new dead letters, including job 4711. Run `relay dead groups --destination crm`."
     )
 
 
 def test_summary_and_its_command_name_the_database():
     assert summary("relay.destination.paused", "north", why="Maintenance.", until=None) == (
         "[north] crm is paused: Maintenance. Run `relay status crm --database north`."
+    )
+
+
+@pytest.mark.parametrize("why", ["upgrade", "upgrade (until 2026-01-31 09:30:00Z)"])
+def test_summary_of_a_timed_pause_has_its_end_time_once(why):
+    assert summary("relay.destination.paused", why=why).startswith(
+        "crm is paused: upgrade (until 2026-01-31 09:30:00Z). Run"
     )
 
 
