@@ -90,7 +90,7 @@ async def test_dead_letter_is_found_by_topic_and_entity_and_shows_its_details(
         await expect(page.get_by_role("status")).to_have_text("1 shown.")
         await page.get_by_role("link", name=str(seeded.heads[1]), exact=True).click()
         await expect(page.get_by_role("heading", level=1)).to_contain_text("order.paid Dead")
-        await expect(page.get_by_label("Payload")).to_have_text('{"order_id": 2, "total": "19.99"}')
+        await expect(page.get_by_label("Payload")).to_have_text('{\n  "order_id": 2,\n  "total": "19.99"\n}')
         await expect(page.locator("main")).to_contain_text(TRACE_ID)
         await expect(page.get_by_label("Latest response")).to_be_visible()
         await expect(page.get_by_label("Latest response")).to_contain_text("upstream is down")
