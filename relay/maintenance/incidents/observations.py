@@ -96,12 +96,12 @@ def _observe_outbox(finding: Finding, status: Status, facts: FindingFacts) -> Pr
     if finding.code == "jobs_unrouted":
         # The event omits the finding's cause, but its remedy refers to the topic.
         topic = f" (first topic: {facts.unrouted_topic})" if facts.unrouted_topic else ""
-        size = ProblemSize(status.unrouted, status.unrouted_more)
+        size = ProblemSize(status.unrouted, None if status.unrouted_more else status.unrouted)
         return Problem(replace(finding, headline=finding.headline + topic), size=size)
     if finding.code == "capture_rows_unusable":
         [unusable] = (each for each in status.destinations if each.name == ERROR_DESTINATION)
-        size = ProblemSize(unusable.due + unusable.later, unusable.display_cap("due", "later") is not None)
-        return Problem(finding, size=size)
+        jobs, is_capped = unusable.due + unusable.later, unusable.display_cap("due", "later") is not None
+        return Problem(finding, size=ProblemSize(jobs, None if is_capped else jobs))
     return Problem(finding)
 
 
@@ -109,17 +109,18 @@ def _observe_destination(
     finding: Finding, destination: DestinationStatus, status: Status, facts: FindingFacts
 ) -> Problem | Waiting:
     backlog = _sample_backlog(destination, status) if _is_delivering(destination) else None
-    if finding.code == "jobs_failing" and not _has_late_jobs(destination):
-        # Count only the failed jobs and the jobs behind them. The other waiting jobs are normal traffic.
-        failing = count_failing(destination, status, facts)
-        size = ProblemSize(failing.jobs, failing.is_lower_bound)
-    else:
-        stuck = destination.outlook.stuck if destination.outlook else 0
-        size = ProblemSize(destination.waiting - stuck, destination.is_waiting_capped, backlog)
-    if not _is_working_through_backlog(finding, destination, facts):
-        return Problem(finding, size=size)
-    # The trend is unknown until the backlog has been counted.
-    return Waiting() if backlog is None else Problem(finding, backlog, size._replace(backlog=backlog))
+    waiting = destination.waiting - (destination.outlook.stuck if destination.outlook else 0)
+    size = ProblemSize(waiting, None if destination.is_waiting_capped else waiting, backlog=backlog)
+    if _is_working_through_backlog(finding, destination, facts):
+        # The trend is unknown until the backlog has been counted.
+        return Waiting() if backlog is None else Problem(finding, backlog, size)
+    if finding.code == "jobs_failing":
+        failing = count_failing(destination, status, facts).jobs
+        if not _has_late_jobs(destination):
+            size = size._replace(jobs=failing)  # the other waiting jobs are normal traffic
+        if not _is_throttled(destination.last_error, destination):
+            size = size._replace(failing=failing)
+    return Problem(finding, size=size)
 
 
 def _sample_backlog(destination: DestinationStatus, status: Status) -> BacklogSample | None:

@@ -14,6 +14,7 @@ from relay.maintenance.incidents.observations import affected_destinations, obse
 from relay.operator.findings.destination_rules import LATE_S
 from relay.operator.findings.diagnosis import diagnose_with_facts
 from relay.operator.findings.facts import ExpectedConfig
+from relay.operator.findings.headline_counts import format_count
 from relay.operator.status.snapshot import Status
 from relay.rules.diagnosis.incidents import Incident, Observation, Problem, decide, next_check_s
 from relay.telemetry import event
@@ -116,8 +117,9 @@ class IncidentTracker:
             # Omit the finding's cause, because it can quote a receiver's response.
             finding = observation.finding.in_database(self._name)
             growth = ""
-            if before and before.is_open:
-                growth = f"; the backlog has grown from {before.baseline_jobs:,} to {incident.baseline_jobs:,} jobs"
+            if before and before.is_open and (size := observation.size):
+                jobs = format_count(size.jobs, "job", more=size.waiting is None)
+                growth = f"; the backlog has grown from {before.baseline_jobs:,} to {jobs}"
             headline = finding.headline[: _MAX_HEADLINE_LENGTH - len(growth)] + growth
             data |= {"headline": headline, "remedy": finding.remedy, "topics": finding.topics}
         return data

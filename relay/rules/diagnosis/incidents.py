@@ -41,10 +41,15 @@ class BacklogSample(NamedTuple):
 
 
 class ProblemSize(NamedTuple):
-    """The number of jobs that a problem delays. `backlog` is set if they include a backlog that may be shrinking."""
+    """The job counts from which the growth of an open incident is detected."""
 
+    #: The jobs that the problem delays. Retries that are in flight may be missing.
     jobs: int
-    is_lower_bound: bool = False
+    #: All waiting jobs, including normal traffic, or None if the count stopped at a cap.
+    waiting: int | None
+    #: How many of `jobs` are delayed by errors that still occur.
+    failing: int = 0
+    #: Set if `jobs` includes a backlog that is being delivered.
     backlog: BacklogSample | None = None
 
 
@@ -170,10 +175,12 @@ def _track_growth(incident: Incident, observation: Problem | Waiting, now_s: flo
     grown: Observation = observation if isinstance(observation, Waiting) else None
     if isinstance(observation, Problem) and size and baseline_jobs:
         if size.jobs >= _GROWTH_FACTOR * baseline_jobs:
-            grown = Problem(observation.finding, size.backlog)
-        elif not size.is_lower_bound:
+            # A shrinking backlog explains late jobs, but not failing ones.
+            is_failing = size.failing >= _GROWTH_FACTOR * baseline_jobs
+            grown = Problem(observation.finding, None if is_failing else size.backlog)
+        elif size.waiting is not None:
             # Otherwise, one job that remains from a large backlog would hide the next large backlog.
-            baseline_jobs = min(baseline_jobs, max(1, size.jobs))
+            baseline_jobs = min(baseline_jobs, max(1, size.waiting))
     growth, event = decide(incident.growth, grown, now_s=now_s, after_s=incident.after_s)
     if event:
         return Decision(replace(incident, baseline_jobs=_baseline(size), growth=None), event)
@@ -181,4 +188,5 @@ def _track_growth(incident: Incident, observation: Problem | Waiting, now_s: flo
 
 
 def _baseline(size: ProblemSize | None) -> int | None:
-    return None if size is None else max(1, size.jobs)
+    # Compared with a capped count, the first complete count would look like growth.
+    return None if size is None or size.waiting is None else max(1, size.jobs)

@@ -81,7 +81,7 @@ GROWTH = {
 
 
 def sized(jobs, **options):
-    return Problem(FAILING.finding, size=ProblemSize(jobs, **options))
+    return Problem(FAILING.finding, size=ProblemSize(jobs, **{"waiting": jobs, **options}))
 
 
 @pytest.mark.parametrize(("sizes", "minutes"), GROWTH.values(), ids=GROWTH)
@@ -94,8 +94,19 @@ def test_shrinking_import_does_not_count_as_growth_of_an_open_incident():
     assert events([sized(1)] * 6 + [sized(each.jobs, backlog=each) for each in backlogs]) == {5: "delayed"}
 
 
-def test_incomplete_count_does_not_lower_the_baseline_for_growth():
-    assert events([sized(500)] * 6 + [sized(20, is_lower_bound=True)] + [sized(500)] * 9) == {5: "delayed"}
+def test_shrinking_import_does_not_hide_a_tenfold_growth_of_failing_jobs():
+    backlogs = [BacklogSample(900 - 10 * minute, minute, is_shrinking=True) for minute in range(8)]
+    observations = [sized(1)] * 6 + [sized(each.jobs, failing=10, backlog=each) for each in backlogs]
+    assert events(observations) == {5: "delayed", 11: "delayed"}
+
+
+@pytest.mark.parametrize("waiting", [None, 500], ids=["capped", "retries in flight"])
+def test_incomplete_count_does_not_lower_the_baseline_for_growth(waiting):
+    assert events([sized(500)] * 6 + [sized(20, waiting=waiting)] + [sized(500)] * 9) == {5: "delayed"}
+
+
+def test_first_complete_count_after_a_capped_count_is_not_growth():
+    assert events([sized(20, waiting=None)] * 6 + [sized(500)] * 9) == {5: "delayed"}
 
 
 def test_incident_that_was_opened_without_a_count_measures_growth_from_its_first_count():
