@@ -30,6 +30,8 @@ def response_excerpt(body: str, *, is_failure: bool) -> str:
     body = body[:_MAX_INPUT_CHARS].removeprefix("\ufeff").lstrip()
     if is_html(body):
         lines = _page_lines(body)
+        if lines and all(line == "…" for line in lines):  # every word was omitted as a possible credential
+            lines = [body]
     elif is_failure and body.startswith(("{", "[")):
         lines = _error_lines(body) or [body]
     else:
@@ -54,6 +56,9 @@ def _is_repeated(title: str, heading: str) -> bool:
 
 
 def _error_lines(body: str) -> list[str]:
-    messages, exceptions = find_errors(body)
-    specific = [message for message in messages if message.lower() not in _GENERIC]
-    return specific or [line for line in exceptions or messages if line]
+    errors = find_errors(body)
+    if specific := [message for message in errors.messages if message.lower() not in _GENERIC]:
+        return specific + errors.codes
+    # Next to a message such as "Bad Request", an unrecognized field probably holds the cause, so show the JSON.
+    generic = [] if errors.has_other_text else errors.messages
+    return [line for line in errors.exceptions or errors.codes or generic if line]

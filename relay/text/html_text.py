@@ -12,7 +12,7 @@ from relay.text.split_words import SPLIT, mark_escape, omit_split_words
 #: end of the input, so a search never backtracks.
 MARKUP = (
     r"(?is:<!--.*?(?:-->|\Z)"
-    r"|<(?P<hidden>script|style|svg|template|noscript|nav)[\s>].*?(?:</(?P=hidden)\s*+>|\Z)"
+    r"|<(?P<hidden>script|style|svg(?![^>]*+(?<=/)>)|template|noscript|nav)[\s>].*?(?:</(?P=hidden)\s*+>|\Z)"
     r"""|<(?=[a-z/!?]|\Z)/?(?P<tag>[a-z0-9]*+)(?:=\s*+"[^"]*+"?|=\s*+'[^']*+'?|[^>])*+>?)"""
 )
 #: Matches a character reference. Redaction uses the same pattern, so it has searched everything that is decoded here.
@@ -20,7 +20,8 @@ ENTITY = r"&#?[0-9A-Za-z]{1,8};"
 
 _MARKUP = re.compile(MARKUP, re.ASCII)
 _ENTITY = re.compile(ENTITY)
-_HTML_TAG = re.compile(r"<(?:!doctype html|html|head|body|h[1-3]|div|p|pre|br)[\s/>]", re.IGNORECASE)
+# `<Body>` is excluded, because it is an element of SOAP.
+_HTML_TAG = re.compile(r"<(?:!doctype html|html|head|(?-i:body|BODY)|h[1-3]|div|p|pre|br)[\s/>]", re.IGNORECASE)
 _BLOCK_TAG = re.compile(
     "h[1-6r]|p|br|div|pre|center|body|title|header|footer|main|section|article|address|blockquote|form|table|tr|li|d[dt]"
 )

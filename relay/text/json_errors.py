@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
+from dataclasses import dataclass, field
 
 from relay.text.split_words import mark_escape, omit_split_words
 
@@ -19,26 +20,46 @@ _MESSAGE_KEYS = _ERROR_KEYS | {
     *("message", "messages", "msg", "title", "description", "reason"),
     *("error_description", "error_message", "errormessage", "errormessages"),
 }
+_CODE_KEYS = frozenset({"code", "field"})
 _EXCEPTION_KEYS = frozenset({"exception", "trace"})
+_METADATA_KEYS = frozenset({"timestamp", "path", "status", "type", "instance", "requestid", "traceid"})
 
 
-def find_errors(text: str) -> tuple[list[str], list[str]]:
-    """Returns the error messages, and the exceptions that a server in debug mode adds, each in document order."""
-    messages: list[str] = []
-    exceptions: list[str] = []
+@dataclass(slots=True)
+class JsonErrors:
+    """The strings of a JSON response that describe an error, each in document order."""
+
+    messages: list[str] = field(default_factory=list)
+    #: Error codes and the names of invalid fields.
+    codes: list[str] = field(default_factory=list)
+    #: The exceptions that a server in debug mode adds.
+    exceptions: list[str] = field(default_factory=list)
+    #: Whether there are additional strings, other than metadata such as a timestamp.
+    has_other_text: bool = False
+
+
+def find_errors(text: str) -> JsonErrors:
+    """Classifies the strings of a JSON response by their keys."""
+    errors = JsonErrors()
     for path, value in _iter_strings(text):
-        if len(messages) == _MAX_MESSAGES:
+        if len(errors.messages) == _MAX_MESSAGES:
             break
         keys = [key.lower() for key in path if key != _ITEM]
-        if not keys or not _ERROR_KEYS.issuperset(keys[:-1]):
-            continue
-        if path[0] == "errors" and len(keys) == 2 and path[1] not in (_ITEM, "message", "detail"):
-            messages.append(f"{_decode(path[1])}: {_decode(value)}")  # validation errors by field name
+        # A list under `title` or `description` holds the validation errors of a field with that name.
+        is_field = path[-1] == _ITEM and keys in (["title"], ["description"])
+        if not keys or is_field or not _ERROR_KEYS.issuperset(keys[:-1]):
+            errors.has_other_text = True
+        elif path[0] == "errors" and len(keys) == 2 and path[1] not in (_ITEM, "message", "detail"):
+            errors.messages.append(f"{_decode(path[1])}: {_decode(value)}")  # validation errors by field name
         elif keys[-1] in _MESSAGE_KEYS:
-            messages.append(_decode(value))
+            errors.messages.append(_decode(value))
+        elif keys[-1] in _CODE_KEYS:
+            errors.codes.append(_decode(value))
         elif keys[-1] in _EXCEPTION_KEYS:
-            exceptions.append(_decode(value))
-    return messages, exceptions
+            errors.exceptions.append(_decode(value))
+        elif keys[-1] not in _METADATA_KEYS:
+            errors.has_other_text = True
+    return errors
 
 
 def _iter_strings(text: str) -> Iterator[tuple[list[str], str]]:

@@ -38,6 +38,7 @@ PAGES = {
     "table": ("<body><table><tr><th>Method</th><td>POST</td><tr><td>b", "Method POST · b"),
     "bracket in an attribute": ('\ufeff<DIV data-action="click->go">Locked</DIV>', "Locked"),
     "truncated tag": ('<p>Locked</p><a href="/a', "Locked"),
+    "self-closing image": ('<body><svg class="a"/><p>Locked</p>', "Locked"),
     "no spaces": ("<p>请求<b>失败</b>", "请求失败"),
     "no text": (f"<html><style>{CSS}", ""),
 }
@@ -57,6 +58,8 @@ ERRORS = [
     ({"timestamp": "2027", "error": "Not Found", "message": "", "path": "/"}, "Not Found"),
     ({"timestamp": "2027", "error": "Not Found", "message": "No such order"}, "No such order"),
     ({"error": "Bad Request", "trace": "java.io.IOException: a"}, "java.io.IOException: a"),
+    ({"error": "Bad Request", "code": "INVALID_EMAIL"}, "INVALID_EMAIL"),
+    ({"errors": [{"field": "email", "code": "taken"}], "message": "Invalid"}, "Invalid · email · taken"),
     ({"message": "a \ud800 b"}, "a b"),
 ]
 
@@ -88,6 +91,10 @@ def test_truncated_json_still_shows_its_message(end):
         '{"code": 7, "error": null, "message": ""}',
         '{"echo": {"message": "hello"}}',
         '[error] "message": "a"',
+        '{"message": "Error", "data": {"reason": "quota exceeded"}}',
+        '{"title": ["This field is required."], "email": ["Invalid."]}',
+        "<Envelope><Body><Fault><code>Server</code><text>down</text></Fault></Body></Envelope>",
+        "<h1><span>500</span><span>DatabaseError</span></h1>",
     ],
 )
 def test_other_bodies_are_shown_unchanged(body):
