@@ -62,7 +62,7 @@ async def test_hanging_destinations_cannot_use_up_the_connection_budget_and_are_
     await until(connection, waits)
     job = await value(connection, "SELECT max(id) FROM outbox.job WHERE status = 'pending'")
     for command in (("status",), ("job", "show", str(job))):
-        assert "a replica has reached its connection_budget" in (await installation.command(*command)).output
+        assert "slowed by connection_budget" in (await installation.command(*command)).output
     hold.release()
     await until(connection, DONE, 51 + 20 * 20)
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
