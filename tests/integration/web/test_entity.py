@@ -177,7 +177,7 @@ async def test_job_history_groups_failures_and_numbers_only_counted_attempts(vie
 async def test_job_list_shows_the_last_error_delivery_time_and_blocking_job(viewer, connection):
     await record_incident(connection, repaired=False)
     listed = words(await read(viewer, "/admin/jobs?entity=order-42"))
-    assert '3 Retrying order.paid order-42 billing 500 · {"error"' in listed
+    assert '3 Retrying order.paid order-42 billing 500 · relation "payments_2027" does not exist' in listed
     assert "5 Done order.paid order-42 shipping 204 · delivered in 1 min 30 s" in listed
     assert "6 Blocked ticket.issued order-42 billing Waiting for job 3" in listed
 
