@@ -1,4 +1,8 @@
-"""The chaos run for CI: it uses a fixed seed and makes no timing assertions."""
+"""A chaos run with a fixed seed, so that a failure points to a change rather than to a new combination of faults."""
+
+import pytest
+
+pytestmark = pytest.mark.timed  # it must run alone, because its checks depend on arrival times at the receiver
 
 
 def test_guarantees_hold_in_a_chaos_run_with_a_fixed_seed(chaos):
