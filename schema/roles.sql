@@ -64,7 +64,7 @@ GRANT EXECUTE ON FUNCTION
    TO outbox_producer, outbox_relay, outbox_reader;
 GRANT EXECUTE ON FUNCTION
     outbox.snapshot_lock, outbox.snapshot_save, outbox.snapshot_backlog, outbox.snapshot_step,
-    outbox.capture_any_example
+    outbox.snapshot_recipients, outbox.snapshot_count, outbox.capture_any_example
    TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox.capture_truncated_at TO outbox_producer, outbox_relay, outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox.capture_dismiss TO outbox_producer;

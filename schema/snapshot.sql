@@ -103,6 +103,45 @@ BEGIN
 END
 $$;
 
+-- Returns the sorted names of the destinations that a snapshot would be sent to, with 'ep.*' for customer endpoints.
+-- The array is empty if `destination` is not registered or is retired.
+CREATE FUNCTION outbox.snapshot_recipients(tbl regclass, destination text) RETURNS text[]
+    LANGUAGE plpgsql STABLE
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    created text := outbox.snapshot_topic(tbl) || '.created';
+BEGIN
+    IF destination IS NOT NULL THEN
+        RETURN ARRAY(SELECT d.name FROM outbox.destination d WHERE d.name = destination AND d.retired_at IS NULL);
+    END IF;
+    RETURN outbox.subscribers(created)
+           || ARRAY(SELECT 'ep.*' FROM outbox.topic t
+                     WHERE t.name = created AND t.routed AND outbox.capture_definition(tbl) ->> 'tenant' IS NOT NULL);
+END
+$$;
+
+-- Counts a table's rows, but stops at `cap`. The planner's estimate is not enough for a small table, which autovacuum
+-- may never analyze. A snapshot usually omits inheriting tables, so the count omits them too.
+--
+-- locks   ACCESS SHARE on the table.
+CREATE FUNCTION outbox.snapshot_count(tbl regclass, cap integer) RETURNS bigint
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    -- The same settings as outbox.snapshot_step, so that both fail for the same reasons.
+    SET row_security = off SET lock_timeout = '250ms' SET jit = off
+AS $$
+DECLARE
+    total bigint;
+BEGIN
+    EXECUTE format('SELECT count(*) FROM (SELECT FROM %s %s LIMIT $1) t',
+                   (SELECT 'ONLY' FROM pg_class c WHERE c.oid = tbl AND c.relkind = 'r'), tbl)
+       INTO total USING cap;
+    RETURN total;
+END
+$$;
+
 -- Measures the backlog so that a snapshot can apply backpressure. Returns the snapshot's receiver with the most waiting
 -- jobs, and their number, capped at `cap`. Returns no row if the snapshot has no receiver. The count includes jobs of
 -- any topic that are due or waiting for a retry, but only at the priority that this session gives the snapshot's jobs.

@@ -29,6 +29,10 @@ _SPLIT_TABLE = "keep columns that are large and not sent in another table"
 # The advice says "the same options" because capturing again replaces all of them. Omitting `columns`, for example,
 # would start sending the excluded columns.
 _RECAPTURE = "capture the table again with the same options"
+# The operator has to choose the destination: a search index needs a snapshot, but a chat channel would announce every
+# old row as new.
+_ANY_DESTINATION = "NAME"
+_RECIPIENTS = "for each destination that keeps a copy of the table"
 
 
 def subscribers_by_topic(
@@ -52,17 +56,18 @@ def find_errors(
     is_successor_partition: bool = False,
 ) -> Iterator[CaptureProblem]:
     """Yields the errors that prevent the table from producing the events that its capture defines."""
-    table, snapshot = capture.table, f"`{snapshot_command(capture.table)}`"
+    table = capture.table
     if successor is not None:
         # Another table has replaced this one, so its other errors do not matter.
         changes = "changes in its other partitions" if is_successor_partition else "changes"
         cause = f"{successor} has replaced {table} but is not captured, so {changes} produce no events"
         remedy: str = format_message(
-            "note the capture's options, run `relay capture remove {word}`, capture "
-            "{successor} with the same options, and run `{snapshot}`; if {table} is the right table, capture it again",
+            "note the capture's options, run `relay capture remove {word}`, capture {successor} with the same options, "
+            "and run `{snapshot}` {recipients}; if {table} is the right table, capture it again",
             word=shell_quote(table),
             successor=successor,
-            snapshot=snapshot_command(successor),
+            snapshot=snapshot_command(successor, _ANY_DESTINATION),
+            recipients=_RECIPIENTS,
             table=table,
         )
         yield _problem("replaced", "fault", cause, remedy)
@@ -72,14 +77,19 @@ def find_errors(
             f"a trigger on {table} or one of its partitions was disabled, dropped or replaced, so changes produce no "
             "events"
         )
-        yield _problem("disabled", "fault", cause, f"{_RECAPTURE}, then resend its rows with {snapshot}")
+        yield _problem("disabled", "fault", cause, f"{_RECAPTURE}, then {snapshot_advice(table)}")
     missing_required = [name for name in missing if name in capture.key or name == capture.tenant]
     if missing:
         names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
         cause = f"{table} has no column {names}, which its capture refers to"
         if missing_required:
             cause += f", so its jobs go to {ERROR_DESTINATION}"
-        remedy = f"{_RECAPTURE}, adjusted to its current columns, then run {snapshot}"
+        remedy = f"{_RECAPTURE}, adjusted to its current columns"
+        # Without a column of `changed` or `as_text`, every change still produces a complete event.
+        if missing_required:
+            remedy += f", then {snapshot_advice(table)}"
+        elif set(missing) & set(capture.columns or ()):
+            remedy += f"; if the column was renamed, its values have not been sent since, so {snapshot_advice(table)}"
         yield _problem("column_gone", "fault", cause, remedy)
     if not key_is_primary and not set(missing) & set(capture.key):
         cause = (
@@ -149,8 +159,8 @@ def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
         cause = f"{capture.table} was truncated at {format_time(capture.truncated_at)}, which produces no delete events"
         remedy = (
             "if a receiver keeps a copy of the table, wait until the earlier jobs are delivered, empty the copy (a "
-            "snapshot alone deletes nothing) and send that destination a new snapshot; to clear this warning, run "
-            f"`{dismiss_command(capture.table)}`"
+            f"snapshot alone deletes nothing) and run `{snapshot_command(capture.table, _ANY_DESTINATION)}`; to clear "
+            f"this warning, run `{dismiss_command(capture.table)}`"
         )
         yield _problem("truncated", "warning", cause, remedy)
 
@@ -163,7 +173,7 @@ def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_siz
     )
     # Escape `why`: any producer can write it, and it may contain a lone surrogate, which cannot be encoded as UTF-8.
     cause += "" if why is None else f", most recently because {printable(why)}"
-    return _problem("omitted", "warning", cause, f"correct the cause, then run `{snapshot_command(table)}`")
+    return _problem("omitted", "warning", cause, f"correct the cause, then {snapshot_advice(table)}")
 
 
 def delivery_warnings(
@@ -182,8 +192,10 @@ def delivery_warnings(
     for snapshot in snapshots:
         if snapshot.finished_at is None:
             cause = f"a snapshot of {capture.table} has sent {pluralize(snapshot.sent, 'row')}, and is not finished"
+            # A snapshot for all subscribers can only be resumed or aborted without --destination.
+            purpose = "resume it" if snapshot.destination else "resume sending to every subscriber"
             remedy = (
-                f"if it was interrupted, run `{snapshot_command(capture.table, snapshot.destination)}` to resume it, "
+                f"if it was interrupted, run `{snapshot_command(capture.table, snapshot.destination)}` to {purpose}, "
                 "or add --abort to cancel it"
             )
             yield _problem("snapshot_unfinished", "warning", cause, remedy)
@@ -199,7 +211,12 @@ def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, 
     return CaptureProblem(kind, level, Advice(cause, remedy), cause, remedy)
 
 
-def snapshot_command(table: str, destination: str | None = None) -> str:
+def snapshot_advice(table: str) -> str:
+    """Returns the advice to resend a table's rows after events were lost."""
+    return f"run `{snapshot_command(table, _ANY_DESTINATION)}` {_RECIPIENTS}"
+
+
+def snapshot_command(table: str, destination: str | None) -> str:
     """Returns the shell command that starts or resumes a snapshot of the table."""
     option = "" if destination is None else f" --destination {shell_quote(destination)}"
     return f"relay capture snapshot {shell_quote(table)}{option}"

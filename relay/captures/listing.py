@@ -40,8 +40,9 @@ def faulty_jobs_advice(jobs: int, *, cap: int | None) -> Advice:
     return Advice(
         f"{ERROR_DESTINATION} has {pluralize(jobs, 'job', cap=cap)} for rows that have an unusable key or tenant, "
         "cannot be sent in full, or come from a replaced table",
-        f"list the jobs with `relay job list --destination {ERROR_DESTINATION}`; fix the cause, send a snapshot, and "
-        f"cancel them with `relay job cancel --destination {ERROR_DESTINATION}`",
+        f"list the jobs with `relay job list --destination {ERROR_DESTINATION}`; fix the cause, "
+        f"{rules.snapshot_advice('TABLE')}, and cancel the jobs with "
+        f"`relay job cancel --destination {ERROR_DESTINATION}`",
     )
 
 

@@ -6,13 +6,13 @@ from typing import Any
 
 import click
 
-from relay.captures.explanation import map_remedies
+from relay.captures.explanation import map_remedies, snapshot_command
 from relay.captures.listing import defined_captures, list_captures
 from relay.cli import output
 from relay.cli.groups import SuggestingGroup
 from relay.cli.lists import ListResult, print_list
 from relay.cli.multidb.targets import run_on_all, select_database
-from relay.cli.options import add_options, destination_option, json_option, not_blank
+from relay.cli.options import add_options, destination_option, dry_run_option, json_option, not_blank
 from relay.cli.printing import print_notice, scope_commands
 from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
 from relay.config import Settings
@@ -96,13 +96,14 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
 
 
 def _captures_text(captures: Sequence[Capture]) -> str:
-    header = ("TABLE", "TOPICS", "SHAPE", "COLUMNS", "TENANT", "SUBSCRIBED BY", "STATE")
+    header = ("TABLE", "TOPICS", "SHAPE", "COLUMNS", "CHANGED", "TENANT", "SUBSCRIBED BY", "STATE")
     rows = [
         (
             entry.table,
             f"{entry.topic}.*",
             entry.shape,
             ", ".join(entry.columns or ["all"]),
+            ", ".join(entry.changed or entry.columns or ["any"]),
             entry.tenant or "-",
             "?" if entry.subscribers is None else ", ".join(entry.subscribers) or "none",
             ", ".join(dict.fromkeys(problem.kind.replace("_", " ") for problem in entry.problems)) or "ok",
@@ -215,6 +216,7 @@ async def example(context: click.Context, *, table: str, user: str | None) -> No
 @click.option(
     "--abort", is_flag=True, help="Abort an unfinished snapshot. Jobs that it already queued are still delivered."
 )
+@dry_run_option
 @json_option
 @async_command
 async def snapshot(
@@ -225,6 +227,7 @@ async def snapshot(
     destination: str | None,
     backlog: int,
     abort: bool,
+    dry_run: bool,
     as_json: bool,
 ) -> None:
     """Send every existing row of a captured TABLE as a TOPIC.created event.
@@ -232,17 +235,22 @@ async def snapshot(
     Use a snapshot for the initial load of a receiver. Your application can keep writing to the table: a row's snapshot
     event is never delivered after a newer change to that row.
 
+    Without --destination, every subscriber receives the events, including chat channels and customer endpoints. Use
+    --dry-run to list the recipients and the estimated number of rows.
+
     If the snapshot is interrupted, run the same command to resume it. If the previous snapshot finished, the command
     starts a new one.
 
     \b
-    Example: relay capture snapshot orders --user shop
+    Example: relay capture snapshot orders --dry-run --user shop
     Example: relay capture snapshot orders --destination search --user shop
     """
+    if abort and dry_run:
+        raise click.UsageError("--dry-run cannot be used with --abort; `relay capture` shows unfinished snapshots")
     settings = await select_database(context)
     async with (
         tables.owned_table(settings.database.as_user(user), table) as owned,
-        keep_awake(settings, enabled=not abort),
+        keep_awake(settings, enabled=not (abort or dry_run)),
     ):
         sender, name = Snapshot(owned, destination, print_notice), printable(owned.name)
         if abort:
@@ -251,6 +259,10 @@ async def snapshot(
             output.print_result(aborted, f"{name}: {text}", json=as_json)
             return
         with stop_on_signal(sender.stop):
+            if dry_run:
+                preview = await sender.preview()
+                output.print_result(preview, f"{name}: would send {preview.summary}", json=as_json)
+                return
             result = await sender.run(backlog)
     text = f"{name}: snapshot finished, {pluralize(result.sent, 'row')} queued for {destination or 'its subscribers'}"
     output.print_result(result, text, json=as_json)
@@ -275,7 +287,7 @@ async def dismiss(context: click.Context, *, table: str, user: str | None, as_js
     if result.truncated_at and not result.snapshot_sent:
         _warn(
             "no complete snapshot was sent after this TRUNCATE; if a receiver keeps a copy of the table, empty the "
-            "copy and send a snapshot"
+            f"copy and run `{snapshot_command(result.table, 'NAME')}`"
         )
     text = (
         f"dismissed the TRUNCATE at {format_time(result.truncated_at)}"

@@ -14,6 +14,7 @@ from relay.captures.explanation import dismiss_command
 from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.row import Row
 from relay.errors import RelayError, StoppedError
+from relay.model.endpoints import ALL_ENDPOINTS
 from relay.operator.captures.tables import Table, get_capture
 from relay.text.counts import join_names, pluralize
 from relay.text.messages import Advice, Message
@@ -21,6 +22,8 @@ from relay.text.messages import Advice, Message
 #: The snapshot pauses when a receiver has this many waiting jobs, because live row changes queue behind them.
 DEFAULT_MAX_BACKLOG = 2_000
 _BATCH_SIZE = 500
+# A table with more rows is not counted, and the planner's estimate is used instead.
+_MAX_COUNTED_ROWS = 100_000
 _PAUSE_S = 0.1
 _PROGRESS_INTERVAL_S = 5.0
 
@@ -35,6 +38,31 @@ class SnapshotResult:
     sent_before: int
 
 
+@dataclass(frozen=True, slots=True)
+class SnapshotPreview:
+    """What a snapshot would send. In `recipients`, `ep.*` stands for customer endpoints.
+
+    `estimated_rows` is the table's size. It includes the `sent_before` rows that an unfinished snapshot has sent.
+    """
+
+    table: str
+    destination: str | None
+    topic: str
+    recipients: list[str]
+    estimated_rows: int
+    sent_before: int
+
+    @property
+    def summary(self) -> str:
+        """The remaining rows, their topic and their recipients, for use after a verb such as "sending"."""
+        names = ["customer endpoints" if name == ALL_ENDPOINTS else name for name in self.recipients]
+        rows = max(self.estimated_rows - self.sent_before, 0)
+        amount = f"about {pluralize(rows, 'more row' if self.sent_before else 'row')}"
+        if self.estimated_rows == _MAX_COUNTED_ROWS:
+            amount = amount.replace("about", "at least")
+        return f"{amount} as {self.topic} to {', '.join(names)}"
+
+
 class Snapshot:
     """Sends a table's snapshot to `destination`, or to all subscribers if that is None.
 
@@ -47,16 +75,17 @@ class Snapshot:
         self._table = table
         self._destination = destination
         self._report = report
-        self._sent = self._sent_before = 0
+        self._sent = self._sent_before = self._estimated_rows = 0
         self._reported_at_s = time.monotonic()
         self._reported_wait_reasons: set[str] = set()
 
-    async def run(self, backlog: int = DEFAULT_MAX_BACKLOG) -> SnapshotResult:
-        """Starts or resumes the snapshot, and returns when a job has been inserted for every row.
+    async def preview(self) -> SnapshotPreview:
+        """Reports the capture's problems, and returns what the snapshot would send. Changes nothing.
 
-        Raises StoppedError if `stop` is set, and RelayError if no destination would receive the jobs.
+        Raises RelayError if no destination would receive the jobs.
         """
-        for problem in (await get_capture(self._table)).problems:
+        capture = await get_capture(self._table)
+        for problem in capture.problems:
             if problem.kind == "replaced":
                 raise RelayError(problem.sentence)
             if problem.kind == "truncated":
@@ -68,7 +97,22 @@ class Snapshot:
                 self._report(Advice(problem.cause, remedy))
             else:
                 self._report(Message("warning: ", problem.sentence))
-        await self._busiest_receiver(backlog)
+        [row] = await self._fetch("snapshot_preview", cap=_MAX_COUNTED_ROWS)
+        if not row.recipients:
+            raise await self._no_recipient_error()
+        is_exact = row.counted_rows < _MAX_COUNTED_ROWS
+        rows = row.counted_rows if is_exact else max(row.counted_rows, self._table.estimated_rows)
+        topic = f"{capture.topic}.created"
+        return SnapshotPreview(self._table.name, self._destination, topic, row.recipients, rows, row.sent_before)
+
+    async def run(self, backlog: int = DEFAULT_MAX_BACKLOG) -> SnapshotResult:
+        """Starts or resumes the snapshot, and returns when a job has been inserted for every row.
+
+        Raises StoppedError if `stop` is set, and RelayError if no destination would receive the jobs.
+        """
+        preview = await self.preview()
+        self._estimated_rows = preview.estimated_rows
+        self._report(f"{self._table.name}: sending {preview.summary}")
         [started] = await self._fetch("snapshot_start")
         self._sent = self._sent_before = started.sent
         if started.is_new:
@@ -117,13 +161,16 @@ class Snapshot:
     async def _busiest_receiver(self, backlog: int) -> Row:
         for row in await self._fetch("snapshot_backlog", cap=backlog):
             return row
+        raise await self._no_recipient_error()
+
+    async def _no_recipient_error(self) -> RelayError:
         if self._destination is not None:
-            raise RelayError(
+            return RelayError(
                 f"the destination {self._destination} is not registered, or is retired: configure it, and run "
                 "`relay sync`"
             )
         topic = (await get_capture(self._table)).topic
-        raise RelayError(
+        return RelayError(
             f"no destination subscribes to {topic}.created: add {topic}.* to the topics of a destination, and run "
             "`relay sync`"
         )
@@ -177,6 +224,6 @@ class Snapshot:
         ) or time.monotonic() - self._reported_at_s >= _PROGRESS_INTERVAL_S:
             self._reported_wait_reasons.add(wait_reason)
             self._reported_at_s = time.monotonic()
-            total = self._table.estimated_rows
+            total = self._estimated_rows
             sent = f"{self._sent:,} of about {total:,} rows" if total > self._sent else pluralize(self._sent, "row")
             self._report("; ".join(filter(None, [f"{self._table.name}: {sent} sent", message])))

@@ -1,6 +1,7 @@
 """`relay capture`, and the capture results of `relay check`. The table's owner has only the role outbox_producer."""
 
 import json
+import re
 import shlex
 from typing import get_args, get_type_hints
 
@@ -137,10 +138,28 @@ def test_every_kind_of_capture_problem_is_documented():
     assert documented == list(get_args(get_type_hints(CaptureProblem)["kind"]))
 
 
-async def test_advice_for_a_renamed_column_ends_with_the_snapshot_command(run: Relay, shop: Shop):
-    shop.owner.execute("SELECT outbox.capture('orders', columns => '{total}'); ALTER TABLE orders RENAME total TO sum")
+@pytest.mark.parametrize(
+    ("options", "loses_data"),
+    [
+        ("columns => '{total}'", True),
+        ("columns => '{id}', tenant => 'total'", True),
+        ("changed => '{total}'", False),
+        ("as_text => '{total}'", False),
+    ],
+)
+async def test_advice_for_a_renamed_column_suggests_a_snapshot_only_if_data_was_lost(
+    run: Relay, shop: Shop, options, loses_data
+):
+    shop.owner.execute(f"SELECT outbox.capture('orders', {options}); ALTER TABLE orders RENAME total TO sum")
     [(_, sentence)] = await findings(run)
-    assert sentence.endswith("then run `relay capture snapshot app.orders`")
+    assert re.findall("snapshot[^`]*", sentence) == ["snapshot app.orders --destination NAME"] * loses_data
+
+
+@pytest.mark.parametrize(("options", "shown"), [((), "any"), (("--changed", "total"), "total")])
+async def test_capture_list_shows_the_columns_that_cause_update_events(run: Relay, options, shown):
+    await run("capture", "add", "orders", *options, *OWNER)
+    header, row = (await run("capture")).out.splitlines()
+    assert row[header.index("CHANGED") :].split()[0] == shown
 
 
 async def test_swapped_table_is_reported_by_check_and_status_commands_and_rejects_snapshots(run: Relay, shop: Shop):
@@ -216,7 +235,7 @@ async def test_unusual_names_are_escaped_and_the_suggested_capture_command_works
     listed = await run("capture")
     assert "\\x1b[2J" in listed.out
     [suggested] = inline_code(listed.err)
-    assert (await run(*shlex.split(suggested)[1:], *OWNER)).code == 0
+    assert (await run(*shlex.split(suggested.replace("NAME", "search"))[1:], *OWNER)).code == 0
     assert shop.lanes() == [("odd.created", "odd:1")]
 
 

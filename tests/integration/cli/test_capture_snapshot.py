@@ -99,6 +99,39 @@ async def test_snapshot_with_the_destination_option_is_sent_only_to_that_destina
     assert [each.destination for each in shop.events()] == ["billing"] * 2
 
 
+async def test_dry_run_lists_the_recipients_and_rows_and_changes_nothing(run: Relay, shop: Shop):
+    fill(shop, 27)
+    shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
+    shop.admin.execute("""
+        INSERT INTO outbox.destination (name, topics) VALUES ('chat', '{orders.created}'), ('wipe', '{orders.deleted}');
+        INSERT INTO outbox.topic (name, description, patterns, routed) VALUES ('orders.created', '', '{}', true)""")
+    assert (await run(*SNAPSHOT, "--dry-run", "--json")).json == {
+        "table": "app.orders", "destination": None, "topic": "orders.created", "recipients": ["chat", "search", "ep.*"],
+        "estimated_rows": 27, "sent_before": 0,
+    }  # fmt: skip
+    assert (shop.events(), (await run("capture", "--json")).json["snapshots"]) == ([], [])
+
+
+async def test_dry_run_of_an_unfinished_snapshot_shows_the_remaining_rows(run: Relay, shop: Shop):
+    fill(shop, 5)
+    begin(shop)
+    step(shop)
+    result = await run(*SNAPSHOT, "--dry-run")
+    assert result.out == "app.orders: would send about 3 more rows as orders.created to search\n"
+
+
+async def test_dry_run_with_abort_is_rejected_and_aborts_nothing(run: Relay, shop: Shop):
+    fill(shop, 1)
+    begin(shop)
+    assert (await run(*SNAPSHOT, "--dry-run", "--abort")).code == 2
+    assert fetch_value(shop.admin, "SELECT count(*) FROM outbox.snapshot") == 1
+
+
+async def test_snapshot_names_its_recipients_before_sending(run: Relay, shop: Shop):
+    fill(shop, 2)
+    assert "relay: app.orders: sending about 2 rows as orders.created to search\n" in (await run(*SNAPSHOT)).err
+
+
 @pytest.mark.parametrize(
     ("change", "options", "sentence"),
     [

@@ -43,7 +43,7 @@ UNEXPLAINED.add("objects")
 UNEXPLAINED.add("copy_truncate")
 # The owner of a captured table runs these statements, as a member of outbox_producer.
 UNEXPLAINED |= {"capture_add", "capture_remove", "capture_example", "capture_dismiss"}
-UNEXPLAINED |= {"snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
+UNEXPLAINED |= {"snapshot_preview", "snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
 # These statements read Citus catalog tables. tests/system/citus runs them as outbox_relay through `relay check`.
 UNEXPLAINED |= {"citus_self", "citus_nodes", "citus_writers"}
 

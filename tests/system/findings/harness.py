@@ -100,7 +100,8 @@ class FindingsHarness:
         assert all(any(each.startswith(verb) for each in printed) for verb in verbs), finding["remedy"]
         for each in printed:
             if each.startswith(verbs):
-                await self.succeeds(*shlex.split(each), *(["--yes"] if each.startswith(_CONFIRMED) else []))
+                words = shlex.split(each.replace("--destination NAME", "--destination shop"))
+                await self.succeeds(*words, *(["--yes"] if each.startswith(_CONFIRMED) else []))
 
     async def sql(self, statement, *parameters):
         return await run(self.dsn, statement, *parameters)
