@@ -1,15 +1,13 @@
 """Warnings about settings that are valid, but probably do not do what the user intended."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from relay.model.captures import EVENTS, CaptureDefinition
 from relay.model.destination import Destination
 from relay.operator.check_result import CheckResult
 from relay.rules.matching.filters import may_pass
 from relay.rules.matching.topics import EVENT_TOPICS, matches
-from relay.rules.requests.body_syntax import double_braced_fields, has_unquoted_summary, payload_fields
-from relay.rules.requests.method_and_path import field_names, find_template
-from relay.text.counts import join_names
+from relay.rules.requests.body_syntax import double_braced_fields, has_unquoted_summary
+from relay.rules.requests.method_and_path import field_names
 from relay.text.escaping import printable
 
 # The payload keys of relay events whose values cannot be known in advance (schema/events.sql).
@@ -58,49 +56,6 @@ def check_delete_paths(destination: Destination) -> Iterator[CheckResult]:
             yield CheckResult("configuration", "warning", message)
 
 
-def check_deleted_row_conditions(
-    destination: Destination, captures: Sequence[CaptureDefinition]
-) -> Iterator[CheckResult]:
-    """Warns if a `when` condition applies to row deletions, whose payload is empty or has the row's last values."""
-    for capture in captures:
-        topic = f"{capture.topic}.deleted"
-        template = find_template(destination.requests, topic)
-        if template.when is None or not matches(destination.topics, topic):
-            continue
-        if capture.shape == "row":
-            result = "whose payload is empty, so every delete becomes a dead letter"
-        elif template.may_delete and template.topic != topic:
-            result = "so a deleted row can stay at the receiver"
-        else:
-            continue
-        message = (
-            f"destinations.{destination.name}.requests.{template.topic}.when applies to {topic}, {result}: "
-            "give that topic its own entry without `when`"
-        )
-        yield CheckResult("configuration", "warning", message)
-
-
-def check_unused_requests(destination: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
-    """Warns if a `requests` entry has the topic prefix of a captured table, but matches none of the table's topics."""
-    captured = [f"{capture.topic}.{event}" for capture in captures for event in EVENTS]
-    entry_topics = {template.topic for template in destination.requests}
-    for capture in captures:
-        prefix = f"{capture.topic}."
-        # If every topic of the table has its own entry, an extra entry is meant for other jobs and is not a typo.
-        without_entry = [prefix + event for event in EVENTS if prefix + event not in entry_topics]
-        without_entry = [topic for topic in without_entry if matches(destination.topics, topic)]
-        for entry in sorted(entry_topics):
-            if without_entry and entry.startswith(prefix) and not any(matches([entry], topic) for topic in captured):
-                sent = join_names(
-                    [f"{topic} as {find_template(destination.requests, topic).method}" for topic in without_entry]
-                )
-                message = (
-                    f"destinations.{destination.name}.requests.{entry} matches no topic of the captured table "
-                    f"{capture.table}, so it sends {sent}: correct the entry's topic"
-                )
-                yield CheckResult("configuration", "warning", message)
-
-
 def check_doubled_braces(destination: Destination) -> Iterator[CheckResult]:
     """Warns if a body template uses Jinja or Handlebars syntax, `{{field}}`, instead of single braces."""
     for key, template in (branch for entry in destination.requests for branch in entry.branches.items()):
@@ -120,20 +75,5 @@ def check_unquoted_summary(destination: Destination) -> Iterator[CheckResult]:
             message = (
                 f'destinations.{destination.name}.requests.{key}.body sends the object {{"summary":null}}, because '
                 'YAML reads {summary} as a mapping: write "{summary}" with the quotes to send the summary'
-            )
-            yield CheckResult("configuration", "warning", message)
-
-
-def check_deleted_row_bodies(destination: Destination, captures: Sequence[CaptureDefinition]) -> Iterator[CheckResult]:
-    """Warns if a body template reads the payload of a row deletion, which is empty with the capture shape `row`."""
-    for capture in captures:
-        topic = f"{capture.topic}.deleted"
-        template = find_template(destination.requests, topic)
-        fields = payload_fields(template.body) if template.body else []
-        if fields and capture.shape == "row" and matches(destination.topics, topic):
-            message = (
-                f"destinations.{destination.name}.requests.{template.topic}.body uses {{{printable(fields[0])}}}, "
-                f'but the table {capture.table} is captured with shape "row", so {topic} has an empty payload: '
-                'give that topic an entry that does not read the payload, or use shape "change"'
             )
             yield CheckResult("configuration", "warning", message)

@@ -8,9 +8,9 @@ from relay.captures.truncation import Subscriber, find_mirrors
 from relay.database.connection.pool import Database
 from relay.model.captures import Capture
 from relay.model.destination import Destination
-from relay.operator.captures.conditions import mismatched_conditions
+from relay.operator.captures.payload_check import payload_warnings
+from relay.operator.captures.payload_check.payloads import CapturedTable
 from relay.operator.check_result import CheckResult
-from relay.operator.config_warnings import check_deleted_row_bodies, check_deleted_row_conditions, check_unused_requests
 from relay.text.counts import pluralize
 
 _SUBJECT = "captures"
@@ -19,7 +19,7 @@ _MIRROR_ONLY_PROBLEMS = frozenset({"truncated", "truncate_untracked"})
 
 
 async def check_captures(database: Database, destinations: Sequence[Destination]) -> list[CheckResult]:
-    """Returns warnings about the captures and the destinations' request templates.
+    """Returns warnings about the captures and about destination settings that do not fit the captures' payloads.
 
     Also returns an "ok" result if there are captures and none of them has a problem.
     """
@@ -40,31 +40,25 @@ async def check_captures(database: Database, destinations: Sequence[Destination]
         if problem.level == "warning" and problem.kind != "truncated"
     ]
     if listed.captures and not (problems or listed.faulty_jobs):
-        tables = pluralize(len(listed.captures), "table")
+        count = pluralize(len(listed.captures), "table")
         results.append(
-            CheckResult(_SUBJECT, "ok", f"{tables}: triggers fire, columns exist, and each topic has a subscriber")
+            CheckResult(_SUBJECT, "ok", f"{count}: triggers fire, columns exist, and each topic has a subscriber")
         )
-    for destination in destinations:
-        results += [
-            *check_unused_requests(destination, listed.captures),
-            *check_deleted_row_bodies(destination, listed.captures),
-        ]
-        results += check_deleted_row_conditions(destination, listed.captures)
-    return results + await _check_conditions(database, destinations, listed.captures)
-
-
-async def _check_conditions(
-    database: Database, destinations: Sequence[Destination], captures: Sequence[Capture]
-) -> list[CheckResult]:
-    conditional = [destination for destination in destinations if any(entry.when for entry in destination.requests)]
-    if not (conditional and captures):
-        return []
-    columns = defaultdict[str, dict[str, str | None]](dict)
-    for row in await database.fetch("capture_columns", {}):
-        columns[row.table][row.name] = row.json_type
-    return [
-        result
-        for destination in conditional
-        for capture in captures
-        for result in mismatched_conditions(destination, capture, columns[capture.table])
+    tables = await read_tables(database, listed.captures) if listed.captures and destinations else []
+    return results + [
+        CheckResult("configuration", "warning", warning)
+        for destination in destinations
+        for warning in payload_warnings(destination, tables)
     ]
+
+
+async def read_tables(database: Database, captures: Sequence[Capture]) -> list[CapturedTable]:
+    """Adds each table's columns and unique indexes to its capture."""
+    columns, indexes = await database.transact(("capture_columns", {}), ("capture_unique_keys", {}))
+    column_types = defaultdict[str, dict[str, str | None]](dict)
+    for column in columns:
+        column_types[column.table][column.name] = column.json_type
+    unique_keys = defaultdict[str, list[list[str]]](list)
+    for index in indexes:
+        unique_keys[index.table].append(index.columns)
+    return [CapturedTable(each, column_types[each.table], unique_keys[each.table]) for each in captures]

@@ -1,0 +1,187 @@
+"""Checks that the receiver can tell which row a write is for, and that deletes address the document that was written.
+
+The receiver's API is unknown, so the check relies on three conventions for a document's id: the body field that the
+query parameter `primaryKey` names (Meilisearch), a path segment, and a body field named `id`. Ids are compared as
+templates, in which `{entity_id}` also stands for the table's primary key column.
+"""
+
+import json
+from collections.abc import Iterator
+from urllib.parse import parse_qs, unquote
+
+from relay.model.body import BodyField
+from relay.model.filter import JsonPath
+from relay.operator.captures.payload_check.corrections import quote_columns
+from relay.operator.captures.payload_check.payloads import Payload, Value
+from relay.operator.captures.payload_check.subscriptions import Request, Subscription
+from relay.rules.matching.json_path import format_path
+from relay.rules.requests.body_syntax import parse_body
+from relay.rules.requests.method_and_path import append_path, field_names
+
+_ENTITY_FIELDS = ("entity_id", "entity_key", "entity_key_sha256")
+_GUIDE = "docs/produce/mirroring.md#document-ids"
+
+
+def check_documents(subscription: Subscription) -> Iterator[str]:
+    """Yields at most one warning for each request that writes one of the table's rows."""
+    requests = list(subscription.requests())
+    deletes = [each for each in requests if each.template.method == "DELETE"]
+    for write in requests:
+        if write.template.method == "DELETE" or write.payload.event == "deleted" or _is_unrenderable(write):
+            continue
+        query = append_path(subscription.destination.url, write.template.path).partition("?")[2]
+        primary_key = parse_qs(query).get("primaryKey", [None])[-1]
+        warnings = (
+            _omitted_key_warning(write, is_mirrored=bool(deletes)),
+            _absent_id_warning(write, primary_key) if primary_key else None,
+            *(_other_id_warning(write, primary_key, delete) for delete in deletes),
+        )
+        if warning := next(filter(None, warnings), None):
+            yield warning
+
+
+def _is_unrenderable(write: Request) -> bool:
+    """Whether the body requires a path that does not exist. `fields` reports that mistake."""
+    return any(field.path and not field.default and not write.payload.find(field.path) for field in _body_fields(write))
+
+
+def _omitted_key_warning(write: Request, *, is_mirrored: bool) -> str | None:
+    table, capture = write.payload.table, write.payload.table.capture
+    omitted = [name for name in capture.key if name not in (capture.columns or capture.key)]
+    if not omitted or _entity_field(write):
+        return None
+    # A message that only mentions a few columns, such as a chat notification, does not need to identify its row.
+    if not (is_mirrored or any(value.json_type == "object" for value in _sent_values(write))):
+        return None
+    known = {*_sent_columns(write), capture.tenant}  # the tenant is also sent in a header
+    if any(known.issuperset(key) for key in (capture.key, *table.unique_keys)):
+        return None
+    names = quote_columns(omitted)
+    return (
+        f"{write.key} sends rows of {table.name} without their primary key, which the capture's `columns` omits, so "
+        f"the receiver cannot identify them: add {names} to `columns`, or put {{entity_id}} in the request's path, "
+        "query or body"
+    )
+
+
+def _absent_id_warning(write: Request, primary_key: str) -> str | None:
+    if not _is_object(write) or _document_field(write, primary_key) is not None:
+        return None
+    row_path = {"change": "$.row", "supabase": "$.record"}.get(write.payload.table.capture.shape)
+    fix = f'set body to ["{{{row_path}}}"]' if row_path and _document(write) == "{$}" else _primary_key_fix(write)
+    return (
+        f"{write.key} sets primaryKey to {quote_columns([primary_key])}, but the documents of "
+        f"{write.payload.table.name} have no such field, so the receiver cannot identify them: {fix}"
+    )
+
+
+def _other_id_warning(write: Request, primary_key: str | None, delete: Request) -> str | None:
+    deleted_id = _path_id(delete) or _entity_field(delete)
+    if deleted_id is None:
+        return None
+    capture, fix = write.payload.table.capture, f"use the same id in both requests ({_GUIDE})"
+    expected = _expand(deleted_id, delete.payload)
+    if primary_key and (written_id := _document_field(write, primary_key)):
+        is_same = _expand(written_id, write.payload) == expected
+        written_id, fix = f"{written_id} (primaryKey)", _primary_key_fix(write) if "{$" in written_id else fix
+    elif written_id := _path_id(write):
+        # Literal text can differ legitimately, as in `42.json` and `42`.
+        fields = field_names(written_id if _path_id(delete) else str(_entity_field(write)))
+        is_same = _expand(written_id, write.payload) == expected or fields == field_names(deleted_id)
+    elif (written_id := _document_field(write, "id")) and "{entity_" in _expand(written_id, write.payload):
+        is_same = _expand(written_id, write.payload) in expected
+    else:
+        # The id is unknown, but a receiver cannot find a document by a value that no write has sent.
+        is_same = bool(_entity_field(write)) or (len(capture.key) == 1 and capture.key[0] in _sent_columns(write))
+        written_id = None
+    if is_same:
+        return None
+    writes = f"identifies them by {written_id}" if written_id else "does not send that value"
+    return (
+        f"{delete.key} deletes documents by {deleted_id}, which comes from the primary key of {capture.table} "
+        f"({quote_columns(capture.key)}), but {write.key} {writes}, so deletes miss their documents or remove others: "
+        f"{fix}"
+    )
+
+
+def _primary_key_fix(write: Request) -> str:
+    key = write.payload.table.capture.key
+    if len(key) > 1:
+        return f"identify documents by {{entity_key_sha256}} in both requests ({_GUIDE})"
+    if _document_field(write, key[0]):
+        return f"set primaryKey to {quote_columns(key)}, and rebuild the index ({_GUIDE})"
+    return f"put {{entity_id}} in the field that primaryKey names ({_GUIDE})"
+
+
+def _body_fields(request: Request) -> list[BodyField]:
+    body = request.template.body or parse_body("{$}")
+    return [part for part in body.parts if isinstance(part, BodyField)]
+
+
+def _entity_field(request: Request) -> str | None:
+    """Returns the first field in the request's path, query or body that is derived from the entity key."""
+    names = [*field_names(request.template.path), *(field.name for field in _body_fields(request))]
+    return next((f"{{{name}}}" for name in names if name in _ENTITY_FIELDS), None)
+
+
+def _path_id(request: Request) -> str | None:
+    """Returns the last path segment that contains the entity key."""
+    segments = request.template.path.partition("?")[0].split("/")
+    return next((unquote(each) for each in reversed(segments) if set(field_names(each)) & {*_ENTITY_FIELDS}), None)
+
+
+def _sent_values(request: Request) -> list[Value]:
+    paths = [() if field.name == "payload_text" else field.path for field in _body_fields(request)]
+    return [value for path in paths if path is not None and (value := request.payload.find(path))]
+
+
+def _sent_columns(request: Request) -> set[str | None]:
+    values = _sent_values(request)
+    for value in values:  # also visits the members that the loop appends
+        values.extend(value.members.values())
+    return {value.column for value in values if value.presence == "always"}
+
+
+def _document(request: Request) -> object:
+    """Returns the body template as a JSON value, without the array that wraps a single document."""
+    body = request.template.body
+    document = "{$}" if body is None else json.loads(body.text or "null")
+    return document[0] if isinstance(document, list) and len(document) == 1 else document
+
+
+def _is_object(request: Request) -> bool:
+    document = _document(request)
+    path = _whole_value_path(document)
+    value = None if path is None else request.payload.find(path)
+    return isinstance(document, dict) or (value is not None and value.json_type == "object")
+
+
+def _document_field(request: Request, name: str) -> str | None:
+    """Returns the template of one of the document's fields, or None if there is no such field. Dots mean nesting."""
+    node, steps = _document(request), name.split(".")
+    while steps and isinstance(node, dict):
+        node = node.get(steps.pop(0))
+    if not steps:
+        return None if node is None else str(node)
+    path = _whole_value_path(node)
+    return None if path is None or not request.payload.find((*path, *steps)) else f"{{{format_path((*path, *steps))}}}"
+
+
+def _whole_value_path(node: object) -> JsonPath | None:
+    """Returns the payload path if a template value consists of exactly one path field."""
+    match parse_body(node).parts if isinstance(node, str) else ():
+        case (BodyField(path=path),):
+            return path
+    return None
+
+
+def _expand(template: str, payload: Payload) -> str:
+    """Rewrites an id template so that templates with the same result are equal."""
+    capture = payload.table.capture
+    template = template.replace("{entity_key}", f"{capture.topic}:{{entity_id}}")
+    if len(capture.key) == 1:
+        for prefix in ((), ("row",), ("key",), ("record",), ("old_record",)):
+            path = (*prefix, *capture.key)
+            if payload.find(path):
+                template = template.replace(f"{{{format_path(path)}}}", "{entity_id}")
+    return template

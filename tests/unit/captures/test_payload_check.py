@@ -1,0 +1,194 @@
+"""`relay check` warns about destination settings that do not fit the payloads of a captured table."""
+
+from dataclasses import replace
+
+import pytest
+import yaml
+
+from relay.config.destinations import DestinationSettings
+from relay.config.resolve import resolve_requests
+from relay.model.captures import CaptureDefinition
+from relay.model.destination import Destination
+from relay.operator.captures.payload_check import payload_warnings
+from relay.operator.captures.payload_check.payloads import CapturedTable
+from tests.support.markdown import snippet
+
+COLUMNS = {"id": "number", "public": "boolean", "title": "string", "code": "string", "gone_at": "string", "extra": None}
+CAPTURE = CaptureDefinition("pages", "pages", ["id"], None, None, None, "row", None)
+USERS = CapturedTable(replace(CAPTURE, table="users", topic="users"), {"id": "number", "email": "string"})
+
+PUBLIC, QUOTED = ({"path": "$.public", "eq": value} for value in (True, "true"))
+ROW_PUBLIC, TOTAL = {"path": "$.row.public", "eq": True}, {"path": "$.total", "gt": 100}
+NO_GONE_AT = {"path": "$.gone_at", "exists": False}
+OLD_TITLE = {"body": {"was": "{$.old.title}"}}
+DELETE, PUT = ({"method": method, "path": "/{entity_id}"} for method in ("DELETE", "PUT"))
+CHANGE, SUPABASE = {"shape": "change"}, {"shape": "supabase"}
+MIXED = ["pages.*", "order.paid"]
+
+
+def check(settings, tables):
+    parsed = DestinationSettings.model_validate({"url": "https://search.example/", "topics": ["pages.*"], **settings})
+    requests = resolve_requests(parsed)
+    return payload_warnings(
+        Destination("search", settings.get("url", ""), tuple(parsed.topics), filter=parsed.filter, requests=requests),
+        tables,
+    )
+
+
+def warnings(settings, options):
+    """Checks a destination against `pages`, which has a unique `code` and is captured with `options`, and `users`."""
+    users = replace(USERS, capture=replace(USERS.capture, shape=options.get("shape", "row")))
+    return check(settings, [CapturedTable(replace(CAPTURE, **options), COLUMNS, [["code"]]), users])
+
+
+def mirror(write=PUT, delete=DELETE, **settings):
+    return {"requests": {"pages.*": write, "pages.deleted": delete}, **settings}
+
+
+def when(condition, **settings):
+    return mirror({**PUT, "when": condition, "otherwise": DELETE}, **settings)
+
+
+def only(event, entry, **settings):
+    return {"topics": [f"pages.{event}"], "requests": {"*": entry}, **settings}
+
+
+def indexed(primary_key, body="{$}"):
+    return {"query": {"primaryKey": primary_key}, "body": [body]}
+
+
+MISTAKES = {
+    "filter without row": ({"filter": PUBLIC}, CHANGE, "every job of pages is discarded: use $.row.public"),
+    "filter with other topics": ({"filter": PUBLIC, "topics": MIXED}, CHANGE, "is discarded: use $.row.public"),
+    "filter that never discards": ({"filter": {"not": PUBLIC}}, CHANGE, "same result for every row: use $.row.public"),
+    "filter typo with other topics": (
+        {"filter": {"not": {"path": "$.row.pubic", "eq": False}}, "topics": ["*"]}, CHANGE, "use $.row.public"),
+    "filter for one of two tables": (
+        {"filter": PUBLIC, "topics": ["pages.*", "users.*"]}, {}, 'users is discarded: correct the path (the columns'),
+    "filter of wrong type": ({"filter": QUOTED}, {}, "true or false, without quotes"),
+    "filter on unknown op": ({"filter": {"path": "$.op", "eq": "update"}}, CHANGE, "created, snapshot, updated"),
+    "filter with exists": ({"filter": NO_GONE_AT}, {}, "is discarded: use `eq: null`"),
+    "quoted boolean": (when({"not": QUOTED}), {}, "true or false, without quotes"),
+    "quoted number": (when({"path": "$.id", "gt": "5"}), {}, "a number, without quotes"),
+    "unquoted string": (when({"path": "$.title", "eq": True}), {}, "in quotes"),
+    "unknown column": (when({"path": "$.nope", "eq": 1}), {}, 'dead letters: correct the path (the columns are "id",'),
+    "column not sent": (when(PUBLIC), {"columns": ["id"]}, "add \"public\" to the capture's `columns`"),
+    "only the key is sent": (when(PUBLIC), {"shape": "key"}, 'capture the table with shape "row"'),
+    "when without row": (when(PUBLIC), CHANGE, "use $.row.public"),
+    "when without record": (when(PUBLIC), SUPABASE, "use $.record.public"),
+    "when with row": (when(ROW_PUBLIC), {}, "use $.public"),
+    "when on old": (when({"path": "$.old.public", "eq": True}), CHANGE, "pages.created, some pages.updated events"),
+    "exists false": (when(NO_GONE_AT), {}, "every row of pages is deleted at the receiver: use `eq: null`"),
+    "exists true": (when({"path": "$.gone_at", "exists": True}), {}, "same result for every row: use `eq: null`"),
+    "exists without row": (when(NO_GONE_AT), CHANGE, "use $.row.gone_at"),
+    "exists in record": ({"filter": {"path": "$.record.gone_at", "exists": False}}, SUPABASE, "use `eq: null`"),
+    "changed omits when": (when(PUBLIC), {"changed": ["title"]}, 'add "public" to `changed`'),
+    "misspelled field": (only("created", {"body": ["{$.row.titel}"]}), CHANGE, "use $.row.title"),
+    "key outside columns": (only("created", {"body": "{$.row.id}"}), {**CHANGE, "columns": ["title"]}, "use $.key.id"),
+    "old in updates": (only("updated", OLD_TITLE), CHANGE, "some pages.updated events, so they become dead letters"),
+    "old in inserts": (only("created", OLD_TITLE), CHANGE, "give it a default, as in {$.old.title|null}"),
+    "old in shape row": (only("updated", OLD_TITLE), {}, 'capture the table with shape "change"'),
+    "record in deletes": (only("deleted", {"body": "{$.record.id}"}), SUPABASE, "missing from pages.deleted events"),
+    "empty payload": (only("deleted", {"body": "{$.id|0}"}), {}, "pages.deleted has an empty payload"),
+    "no tenant": (only("created", {"path": "/{tenant}"}), {}, "has no tenant column"),
+    "columns omit key": (mirror(indexed("id")), {"columns": ["title"]}, 'add "id" to `columns`'),
+    "columns omit key by default": ({}, {**SUPABASE, "columns": ["title"]}, 'add "id" to `columns`'),
+    "envelope as document": (mirror(indexed("id")), CHANGE, 'set body to ["{$.row}"]'),
+    "other primaryKey": (mirror(indexed("code")), {}, 'set primaryKey to "id"'),
+    "primaryKey in url": (mirror({"body": ["{$}"]}, url="https://a.example/?primaryKey=code"), {}, "set primaryKey"),
+    "part of the key": (mirror(indexed("id")), {"key": ["code", "id"]}, "by {entity_key_sha256} in both requests"),
+    "composite key not sent": (mirror({"body": ["{$}"]}), {"key": ["code", "id"]}, "does not send that value"),
+    "prefixed id": (mirror({"body": {"id": "page-{$.id}"}}), {}, "identifies them by page-{$.id}"),
+    "other path field": (mirror({**PUT, "path": "/{entity_key}"}), {}, "identifies them by {entity_key}"),
+    "delete sent as empty PUT": ({"requests": {"pages.*": PUT}}, {}, "sends pages.deleted as PUT, like an update"),
+    "delete sent as row": ({"requests": {"*": indexed("id", "{$.row}")}}, CHANGE, "sends pages.deleted as POST"),
+}  # fmt: skip
+
+CORRECT = {
+    "no settings": ({}, {}),
+    "other table": (when(QUOTED), {"topic": "books"}),
+    "two types": (when({"any": [PUBLIC, QUOTED]}), {}),
+    "null": (when({"path": "$.gone_at", "eq": None}), {}),
+    "inside jsonb": (when({"path": "$.extra.tags[0]", "eq": 1}), {}),
+    "exists inside jsonb": (when({"path": "$.extra.hidden", "exists": False}), {}),
+    "numeric string": (when({"path": "$.title", "gt": 5}), {}),
+    "not a number": (when({"path": "$.id", "eq": "NaN"}), {}),
+    "as_text": (when({"path": "$.id", "eq": "5"}), {"as_text": ["id"]}),
+    "key": (when({"path": "$.key.id", "eq": 5}), {**CHANGE, "columns": ["title"], "changed": ["title"]}),
+    "null old_record": (when({"path": "$.old_record", "eq": None}), SUPABASE),
+    "changed includes when": (when(PUBLIC), {"changed": ["title", "public"]}),
+    "when chooses a message": (
+        only("updated", {"when": PUBLIC, "body": ["a"], "otherwise": {"body": ["b"]}}), {"changed": ["title"]}),
+    "filter per topic": ({"filter": {"any": [ROW_PUBLIC, TOTAL]}, "topics": MIXED}, CHANGE),
+    "filter per topic with one prefix": ({"filter": {"any": [ROW_PUBLIC, TOTAL]}}, CHANGE),
+    "filter only for other topics": ({"filter": {"not": TOTAL}, "topics": MIXED}, CHANGE),
+    "filter for all topics": ({"filter": TOTAL, "topics": ["*"]}, CHANGE),
+    "filter per table": (
+        {"filter": {"any": [PUBLIC, {"path": "$.email", "exists": True}]}, "topics": ["pages.*", "users.*"]}, {}),
+    "filter on op": ({"filter": {"path": "$.op", "in": ["created", "deleted"]}}, CHANGE),
+    "filter on omitted rows": ({"filter": {"path": "$.omitted", "exists": False}}, CHANGE),
+    "filter on deletes": ({"filter": {"path": "$.record.id", "exists": True}}, SUPABASE),
+    "exists chooses a topic": (
+        {"topics": MIXED, "requests": {"*": {"when": {"path": "$.total", "exists": True}, "body": "{$.total}",
+                                             "otherwise": {"body": "{$.row.id}"}}}}, CHANGE),
+    "entry for another topic": ({"topics": MIXED, "requests": {"order.paid": {"body": "{$.total}"}}}, CHANGE),
+    "listed topic with the prefix": ({"topics": ["pages.*", "pages.read"], "requests": {"pages.read": PUT}}, {}),
+    "defaults": ({"requests": {"*": {"body": ["{$.old.title|null}", "{$.nope|0}"]}}}, CHANGE),
+    "old guarded by filter": (only("*", OLD_TITLE, filter={"path": "$.old.title", "prefix": "a"}), CHANGE),
+    "old guarded by when": (
+        only("*", {**OLD_TITLE, "when": {"path": "$.old.title", "exists": True}, "otherwise": {"body": ["new"]}}),
+        CHANGE),
+    "old is the only changed column": (only("updated", OLD_TITLE), {**CHANGE, "changed": ["title"]}),
+    "old is the only sent column": (only("updated", OLD_TITLE), {**CHANGE, "columns": ["id", "title"]}),
+    "key in path": (mirror(), {"columns": ["title"]}),
+    "key in envelope": ({}, {**CHANGE, "columns": ["title"]}),
+    "key in query": (
+        mirror({"query": {"id": "eq.{entity_id}"}}, {"method": "DELETE", "query": {"id": "eq.{entity_id}"}}),
+        {"columns": ["title"]}),
+    "unique column instead of key": ({}, {"columns": ["code", "title"]}),
+    "tenant completes the key": ({}, {"key": ["title", "id"], "tenant": "title", "columns": ["id"]}),
+    "message without key": (only("created", {"body": {"text": "New: {$.title}"}}), {"columns": ["title"]}),
+    "entity_id as primaryKey": (mirror(indexed("uid", {"uid": "{entity_id}"})), {"key": ["code", "id"]}),
+    "nested primaryKey": (mirror(indexed("key.id")), CHANGE),
+    "same prefix": (mirror(indexed("id", {"id": "p-{$.id}"}), {**DELETE, "path": "/p-{entity_id}"}), {}),
+    "file extension": (mirror({**PUT, "path": "/{entity_id}.json"}), {}),
+    "delete by column": (
+        mirror(indexed("code", "{$.row}"), {"path": "/delete-batch", "body": ["{$.row.code}"]}), CHANGE),
+    "delete sent with op": ({"requests": {"pages.*": PUT}}, CHANGE),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("settings", "options", "expected"), MISTAKES.values(), ids=MISTAKES)
+def test_mistake_gets_one_warning_with_its_correction(settings, options, expected):
+    [warning] = warnings(settings, options)
+    assert expected in warning
+
+
+@pytest.mark.parametrize(("settings", "options"), CORRECT.values(), ids=CORRECT)
+def test_correct_configuration_gets_no_warning(settings, options):
+    assert warnings(settings, options) == []
+
+
+def test_control_characters_in_a_column_name_are_escaped():
+    table = CapturedTable(CAPTURE, {"id": "number", "a\x1b[2J\x9b": "string"})
+    [warning] = check(when(TOTAL), [table])
+    assert warning.isprintable()
+
+
+@pytest.mark.parametrize(
+    ("page", "name", "topic", "options"),
+    [
+        ("produce/mirroring", "destination", "pages", {}),
+        ("produce/mirroring", "filtered", "products", {}),
+        ("produce/mirroring", "composite", "tickets", {"key": ["team", "number"]}),
+        ("produce/bodies", "search", "orders", CHANGE),
+        ("produce/bodies", "sqs", "orders", CHANGE),
+        ("produce/bodies", "cloudevents", "orders", CHANGE),
+    ],
+)
+def test_documented_configuration_gets_no_warning(page, name, topic, options):
+    written = yaml.safe_load(snippet(f"docs/{page}.md", name))
+    requests = [*written.get("destinations", {"": written}).values()][-1]["requests"]
+    columns = {"id": "number", "team": "number", "number": "number", "title": "string", "is_public": "boolean"}
+    table = CapturedTable(replace(CAPTURE, topic=topic, **options), columns)
+    assert check({"topics": [f"{topic}.*"], "requests": requests}, [table]) == []
