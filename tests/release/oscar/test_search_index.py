@@ -87,3 +87,24 @@ async def test_index_equals_the_public_products_after_an_outage_and_a_killed_rep
     assert jobs.keys() == {"done"}
     # A private product's DELETE can arrive before the first document creates the index.
     assert set(await meilisearch.errors()) <= {"index_not_found"}
+
+
+async def test_documented_recipe_for_a_composite_key_deletes_exactly_the_deleted_rows(
+    meilisearch, installation, connection
+):
+    tickets = yaml.safe_load(snippet("docs/produce/mirroring.md", "composite")) | {
+        "url": f"{meilisearch.url}/indexes/tickets/documents",
+        "topics": ["tickets.*"],
+        "auth": {"bearer": {"env": "MEILISEARCH_KEY"}},
+    }
+    installation.configure({"tickets": tickets})
+    for command in ("migrate", "sync"):
+        await installation.succeed(command)
+    await connection.execute("""
+        CREATE TABLE tickets (team int, number int, title text, PRIMARY KEY (team, number));
+        SELECT outbox.capture('tickets', shape => 'row');
+        INSERT INTO tickets SELECT t, n, 'new' FROM generate_series(1, 2) t, generate_series(1, 2) n;
+        DELETE FROM tickets WHERE team = number""")
+    await installation.succeed("run", "--until-idle")
+    indexed = [(each["team"], each["number"]) for each in await meilisearch.documents("tickets")]
+    assert sorted(indexed) == [(1, 2), (2, 1)]
