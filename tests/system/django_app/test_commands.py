@@ -85,15 +85,6 @@ def test_test_database_can_be_reused_with_keepdb(project: Project) -> None:
         project.manage("test", "--keepdb")
 
 
-@pytest.mark.parametrize(
-    "settings", [{"TEST": {"MIGRATE": False}}, {"OPTIONS": {"server_side_binding": True, "pool": True}}], ids=str
-)
-def test_tests_pass_with_other_database_settings(project: Project, settings: dict) -> None:
-    project.add_cases()
-    project.configure(f"DATABASES['default'] |= {settings}")
-    project.manage("test")
-
-
 def test_tests_are_isolated_when_a_migration_captures_a_table(project: Project) -> None:
     project.add_cases()
     project.add_migration("""migrations.RunSQL("SELECT outbox.capture('shop_order', topic => 'orders')")""")

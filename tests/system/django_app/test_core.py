@@ -1,4 +1,4 @@
-"""The Django app's main paths. The other files in this directory run nightly."""
+"""The Django app's main paths. Most other tests in this directory run nightly."""
 
 import json
 from pathlib import Path

@@ -4,16 +4,18 @@ The app uses signals instead of Django migrations, because outbox.migration alre
 `relay migrate` also advances it. Signals also run when migrations are disabled, and have nothing to reverse.
 """
 
+import functools
 import sys
 from collections.abc import Sequence
 from typing import Any
 
 from django.apps import AppConfig
-from django.db import connections, router
+from django.db import connections
 from django.db.backends.signals import connection_created
 from django.db.models.signals import post_migrate, pre_migrate
 
 from outbox_producer.django.isolation import isolate_tests
+from outbox_producer.django.routing import APP_LABEL, is_outbox_allowed, needs_routing_warning
 from outbox_producer.django.schema import install
 
 #: Django's migration plan: a list of (migration, is_backwards) pairs.
@@ -22,7 +24,7 @@ Plan = Sequence[tuple[Any, bool]]
 
 class OutboxConfig(AppConfig):  # type: ignore[misc]  # Django has no type annotations
     name = "outbox_producer.django"
-    label = "outbox_producer"
+    label = APP_LABEL
     verbose_name = "Outbox"
 
     def ready(self) -> None:
@@ -60,8 +62,19 @@ def _install(using: str, verbosity: int = 1, stdout: Any = None, **_: Any) -> No
             output.write(f"Outbox: {message}\n")
             output.flush()
 
-    def warn(message: str) -> None:
-        sys.stderr.write(f"Warning: the outbox schema in database {using!r} was not changed: {message}\n")
+    if is_outbox_allowed(using):
+        install(connections[using], report, _warn)
+    elif needs_routing_warning(connections[using]):
+        _warn_once(
+            "DATABASE_ROUTERS allow the outbox schema in no PostgreSQL database, so it was not installed. "
+            f"With django-tenants, add {OutboxConfig.name!r} to SHARED_APPS. Otherwise, return True from your router's "
+            f"allow_migrate for the app label {APP_LABEL!r}, or run `relay migrate`."
+        )
 
-    if connections[using].vendor == "postgresql" and router.allow_migrate(using, OutboxConfig.label):
-        install(connections[using], report, warn)
+
+def _warn(message: str) -> None:
+    sys.stderr.write(f"Warning: {message}\n")
+
+
+# The test runner migrates every database in one process.
+_warn_once = functools.cache(_warn)

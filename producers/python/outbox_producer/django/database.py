@@ -30,3 +30,18 @@ def run(connection: Any, sql: str, parameters: Mapping[str, object] | None = Non
         cursor.execute(sql, parameters)
         names = [column.name for column in cursor.description or ()]
         return [SimpleNamespace(**dict(zip(names, row, strict=True))) for row in (cursor.fetchall() if names else ())]
+
+
+def run_script(connection: Any, script: str) -> None:
+    """Executes multiple statements on an open connection."""
+    # With server_side_binding and a prepare_threshold of 0, psycopg 3 would prepare the script, which PostgreSQL
+    # rejects. Django's cursor cannot pass prepare=False.
+    driver = connection.connection
+    if getattr(driver, "prepare_threshold", None) != 0:
+        run(connection, script)
+        return
+    driver.prepare_threshold = None
+    try:
+        run(connection, script)
+    finally:
+        driver.prepare_threshold = 0

@@ -10,7 +10,7 @@ from django.core.management import CommandError
 from django.db import DatabaseError, transaction
 
 from outbox_producer.django.bundle import Bundle, load_bundle
-from outbox_producer.django.database import run, statement
+from outbox_producer.django.database import run, run_script, statement
 
 _LOCK_RETRY_S = 0.1
 
@@ -24,8 +24,14 @@ def install(connection: Any, report: Callable[[str], None], warn: Callable[[str]
     try:
         if result := _migrate(connection, load_bundle(), report):
             report(result)
+            # Committing here would also commit the caller's other changes.
+            if not connection.get_autocommit() and not connection.in_atomic_block:
+                warn(
+                    f"the outbox schema in database {connection.alias!r} was migrated but not committed, because "
+                    "AUTOCOMMIT is off; enable AUTOCOMMIT for `manage.py migrate`, or call transaction.commit()"
+                )
     except _UnmanagedError as reason:
-        warn(str(reason))
+        warn(f"the outbox schema in database {connection.alias!r} was not changed: {reason}")
     except DatabaseError as error:
         # Drop the error's CONTEXT section, which can quote an entire migration.
         cause = str(error).partition("\nCONTEXT:")[0].strip()
@@ -100,7 +106,7 @@ def _check_can_migrate(preflight: SimpleNamespace, applied: list[int], latest: i
 
 def _apply(connection: Any, bundle: Bundle, preflight: SimpleNamespace, version: int) -> str:
     one_login = preflight.one_login or bool(not version and preflight.missing_roles and not preflight.may_create_roles)
-    run(connection, bundle.script(version, one_login=one_login, schema_exists=preflight.owner is not None))
+    run_script(connection, bundle.script(version, one_login=one_login, schema_exists=preflight.owner is not None))
     if version:
         return f"upgraded the schema from version {version} to {bundle.version}"
     roles = f"without roles (user {preflight.user} lacks CREATEROLE)" if one_login else "with the relay's roles"
