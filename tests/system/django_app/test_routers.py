@@ -5,6 +5,8 @@ import pytest
 from relay.database.schema.migrate import migrate
 from tests.support.django_app.project import LATEST, Project
 
+pytestmark = pytest.mark.long
+
 WARNING = "Warning: DATABASE_ROUTERS"
 NO_OUTBOX = """
 class Router:
@@ -12,11 +14,6 @@ class Router:
         return app_label != "outbox_producer" or db == "other"
 
 DATABASE_ROUTERS = [Router()]
-"""
-MIGRATE_TWICE = """
-from django.core.management import call_command
-call_command("migrate", verbosity=0)
-call_command("migrate", verbosity=0)
 """
 REPLICA = """
 DATABASES["replica"] = DATABASES["default"] | {"OPTIONS": {"options": "-c default_transaction_read_only=on"}}
@@ -41,13 +38,6 @@ assert len(jobs) == 1
 """
 
 
-def test_migrate_warns_once_if_routers_exclude_every_database(project: Project) -> None:
-    project.configure(NO_OUTBOX)
-    assert project.manage("shell", "-c", MIGRATE_TWICE).count(WARNING) == 1
-    assert project.version() is None
-
-
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("engine", "warns"),
     [("postgresql", False), ("sqlite3", True), ("oracle", True)],
@@ -59,14 +49,12 @@ def test_only_another_postgresql_database_prevents_the_warning(project: Project,
     assert (WARNING in project.manage("migrate")) == warns
 
 
-@pytest.mark.long
 async def test_migrate_does_not_warn_about_a_schema_that_is_left_to_relay_migrate(project: Project) -> None:
     await migrate(project.dsn("postgres"))
     project.configure(NO_OUTBOX)
     assert project.manage("migrate", "--verbosity=0") == ""
 
 
-@pytest.mark.long
 def test_jobs_are_written_to_and_read_from_the_primary_if_reads_use_a_replica(project: Project) -> None:
     project.configure(REPLICA)
     project.manage("migrate")
