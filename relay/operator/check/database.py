@@ -19,7 +19,6 @@ from relay.database.schema.problems import (
     sequence_problems,
 )
 from relay.database.schema.publications import publication_warning
-from relay.database.schema.roles import SINGLE_LOGIN_MESSAGE
 from relay.errors import DatabaseUnavailableError
 from relay.model.destination import Destination
 from relay.multidb.findings import unavailable_finding
@@ -33,6 +32,12 @@ from relay.text.escaping import printable_sql
 
 REACHABLE = CheckResult("database", "ok", "reachable")
 _PRIVILEGED = CheckResult("privileges", "ok", "this user has every privilege that a replica needs")
+_SINGLE_LOGIN = CheckResult(
+    "privileges",
+    "ok",
+    f"{_PRIVILEGED.sentence}; the outbox uses a single login without roles, so the application can change any job, "
+    "and a replica can access the application's tables",
+)
 _DIFFERENCE_SUBJECT = "schema difference"
 _LASTVAL_GRANT = "to PUBLIC on outbox_capture.last_id"
 _REGRANT_ADVICE = "run `relay migrate` to restore the grants"
@@ -109,7 +114,7 @@ async def _check_with_pool(
             for result in await _report_missing_privileges(database, settings, destinations, missing, roles):
                 yield result
             return
-        yield CheckResult("privileges", "warning", SINGLE_LOGIN_MESSAGE) if roles.one_login else _PRIVILEGED
+        yield _SINGLE_LOGIN if roles.one_login else _PRIVILEGED
         yield _check_clock(await clock.measure_offset_s(database))
         async with database.transaction() as transaction:
             data_problems = await sequence_problems(transaction)
