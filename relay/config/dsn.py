@@ -12,6 +12,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from relay.config.client_parameters import CLIENT_PARAMETERS, is_client_parameter
 from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret
 from relay.errors import ConfigError
 
@@ -22,6 +23,8 @@ _ANY_SCHEME = re.compile(r"\W*[A-Za-z][\w+:-]*://")
 _DOTNET = re.compile(r"[A-Z][A-Za-z ]*=[^;]*;")
 _UNKNOWN_PARAMETER = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_-]{1,40})"\s*')
 _TLS_PARAMETER = re.compile("ssl|tls|encrypt", re.IGNORECASE)
+# Rails parameters that override a part of the URL, or mark the server as a read replica.
+_ADDRESS_PARAMETERS = ("database", "username", "socket", "replica")
 _HOST_WITH_PORT = re.compile(r"(?:^|&)host=[\w.-]+(?::|%3[Aa])[0-9]+(?:&|$)")
 _EQUALS_IN_OPTIONS = re.compile(r"(?:^|&)options=[^&]*=")
 _PLUS_IN_OPTIONS = re.compile(r"(?:^|&)options=[^&]*(?:-c\+|\+-[c-])")
@@ -52,7 +55,7 @@ def dsn_error(text: str) -> str | None:
 
     libpq's own messages are never shown, because they may quote part of the password.
     """
-    text = strip_driver(text)
+    text = normalize_dsn(text)
     parts = parse_dsn(text)
     if parts is None:
         return _parse_error(text)
@@ -72,15 +75,21 @@ def dsn_error(text: str) -> str | None:
 
 def dsn_warnings(text: str) -> Iterator[str]:
     """Yield a warning for each part of a valid connection string that libpq and SQLAlchemy interpret differently."""
-    query = _query(strip_driver(text))
+    query = _query(text)
     if sum(parameter.startswith("host=") for parameter in query.split("&")) > 1:
         yield f"repeats the host parameter, but libpq uses only the last value; {_MULTI_HOST_ADVICE}"
     if _PLUS_IN_OPTIONS.search(query):
         yield "has a + in the options parameter, which libpq does not read as a space; write %20"
 
 
+def client_parameters(text: str) -> list[str]:
+    """Return the Rails and Prisma parameters that `normalize_dsn` removes from a URI, as `name=value` pairs."""
+    return [parameter for parameter in _query(text).split("&") if is_client_parameter(parameter)]
+
+
 def _query(text: str) -> str:
     """Return the query string of a URI, or "" if `text` is not a URI."""
+    text = _strip_driver(text)
     uri = _URI_PARTS.match(text)
     return text[uri.end() + 1 :] if uri else ""
 
@@ -94,23 +103,42 @@ def _parse_error(text: str) -> str:
             "uses the .NET format with semicolons; write postgresql://USER:PASSWORD@HOST:PORT/DATABASE, and specify "
             "any TLS requirement as ?sslmode=MODE"
         )
-    if (name := _unknown_parameter(text)) and _TLS_PARAMETER.search(name):
-        return (
-            f"has the parameter {name}, which libpq does not support, and removing it may make TLS optional; give the "
-            "relay a separate connection string with sslmode=require, or with sslmode=verify-full to also verify the "
-            "server's certificate"
-        )
-    if name:
-        return (
-            f"has the parameter {name}, which libpq does not support; remove it, or give the relay a separate "
-            "connection string if your application needs it"
-        )
+    if name := _unknown_parameter(text):
+        return _unknown_parameter_error(name)
     if _EQUALS_IN_OPTIONS.search(_query(text)):
         return 'has "=" inside the options parameter; encode it as %3D, and a space as %20'
+    for name, _, value in (parameter.partition("=") for parameter in _query(text).split("&")):
+        if name in CLIENT_PARAMETERS and "=" in value and "@" not in value:
+            return f'has "=" inside the {name} parameter; separate parameters with "&"'
     return _GENERIC_ERROR
 
 
-def strip_driver(text: str) -> str:
+def _unknown_parameter_error(name: str) -> str:
+    problem = f"has the parameter {name}, which libpq does not support"
+    if _TLS_PARAMETER.search(name):
+        return (
+            f"{problem}, and removing it may make TLS optional; give the relay a separate connection string with "
+            "sslmode=require, or with sslmode=verify-full to also verify the server's certificate"
+        )
+    if name in _ADDRESS_PARAMETERS:
+        return (
+            f"{problem}, and removing it may select the wrong server, database or user; give the relay a separate "
+            "connection string for the primary server, such as postgresql://USER:PASSWORD@HOST:PORT/DATABASE"
+        )
+    return f"{problem}; remove it, or give the relay a separate connection string if your application needs it"
+
+
+def normalize_dsn(text: str) -> str:
+    """Convert an application's URL for libpq: remove a SQLAlchemy driver, and Rails and Prisma client parameters."""
+    text = _strip_driver(text)
+    if not client_parameters(text):
+        return text
+    query = _query(text)
+    kept = "&".join(parameter for parameter in query.split("&") if not is_client_parameter(parameter))
+    return text.removesuffix(f"?{query}") + (f"?{kept}" if kept else "")
+
+
+def _strip_driver(text: str) -> str:
     """Remove a SQLAlchemy driver from the scheme: postgresql+psycopg:// becomes postgresql://."""
     return _DRIVER.sub(r"\1", text)
 
@@ -128,7 +156,7 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
         if current and current.error:
             raise ConfigError(f"database: {current.error}")
         texts.append(current.get_secret_value() if current else "")
-    texts[0] = strip_driver(texts[0])
+    texts[0] = normalize_dsn(texts[0])
     if error := dsn_error(texts[0]):
         raise ConfigError(f"{key}: {error}")
     overrides = dict(address)
@@ -168,7 +196,7 @@ def has_password(text: str) -> bool:
 def parse_dsn(text: str) -> Mapping[str, Any] | None:
     """Return the connection parameters as parsed by libpq, or None if the connection string is invalid."""
     try:
-        return None if "\0" in text else conninfo_to_dict(strip_driver(text))
+        return None if "\0" in text else conninfo_to_dict(normalize_dsn(text))
     except psycopg.ProgrammingError:
         return None
 

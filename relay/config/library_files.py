@@ -47,9 +47,8 @@ def database_files(
     settings: Settings, environ: Mapping[str, str] = os.environ
 ) -> Iterator[tuple[str, str, PemKind | None]]:
     """Yield the parameter, path and PEM kind of each file that libpq looks for."""
-    multidb_dsns = (dsn for _, dsn, _, _ in settings.databases.connections())
-    for dsn in filter(None, (settings.database.dsn, settings.database.listen_dsn, *multidb_dsns)):
-        parameters = parse_dsn(dsn.get_secret_value()) or {}
+    for _, dsn in settings.connection_strings():
+        parameters = parse_dsn(dsn) or {}
         for key, (variable, default, kind) in _LIBPQ_FILES.items():
             yield key, parameters.get(key) or environ.get(variable) or f"{environ.get('HOME', '')}/{default}", kind
 

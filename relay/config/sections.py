@@ -10,7 +10,8 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from relay.config.dsn import current_dsn, dsn_address, has_password, has_port
+from relay.config.client_parameters import indicates_pooler
+from relay.config.dsn import client_parameters, current_dsn, dsn_address, has_password, has_port
 from relay.config.secrets import Secret
 from relay.config.url import validate_trace_url, validate_wake_url
 from relay.config.value_types import (
@@ -56,7 +57,8 @@ class DatabaseSection(Section):
     """PostgreSQL (libpq) connection string. Required unless `databases` is set. If it contains a password, it must come
     from a secret reference or an environment variable. Percent-encode (`%XX`) all password characters other than
     letters and digits, or set `password` instead. A referenced file is reread for each new connection. A SQLAlchemy
-    driver name, as in `postgresql+psycopg://`, is ignored."""
+    driver name, as in `postgresql+psycopg://`, is ignored. So are the URL parameters that only configure a Rails or
+    Prisma client, such as `pool` and `schema`. See docs/deploy/database.md."""
     password: SecretReference | None = None
     """Password for `dsn` and `listen_dsn`, without percent-encoding. A referenced file is reread for each new
     connection, so you can rotate the password without a restart."""
@@ -80,7 +82,8 @@ class DatabaseSection(Section):
     """Connection pool size per replica, excluding the LISTEN connection. The portal uses a separate pool of the same
     size."""
     prepared_statements: bool = True
-    """Whether to use prepared statements. Set to `false` if your connection pooler does not support them."""
+    """Whether to use prepared statements. Set to `false` if your connection pooler does not support them. A
+    parameter in `dsn` that indicates a pooler, such as `pgbouncer=true`, also turns them off."""
     connect_timeout_s: Seconds = 5.0
     """Timeout for opening a database connection. The timeout for fetching an `identity` token is twice this value."""
     connection_max_age_s: Seconds = 3_600.0
@@ -115,6 +118,12 @@ class DatabaseSection(Section):
     def sleeps(self) -> bool:
         """Whether a replica disconnects from the database when idle."""
         return self.sleep_after_s is not None
+
+    @property
+    def uses_prepared_statements(self) -> bool:
+        """Whether `prepared_statements` is true and no Rails or Prisma parameter in `dsn` indicates a pooler."""
+        parameters = client_parameters(self.dsn.get_secret_value()) if self.dsn else []
+        return self.prepared_statements and not any(map(indicates_pooler, parameters))
 
     @property
     def max_server_connections(self) -> int:

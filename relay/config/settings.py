@@ -9,7 +9,7 @@ from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, Settings
 
 from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints.section import EndpointsSection
-from relay.config.errors import ConfigOrigin, KeyProblem
+from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem
 from relay.config.multidb.section import DatabasesSection
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.resolve import (
@@ -19,6 +19,7 @@ from relay.config.resolve import (
     resolve_tokens,
     resolve_wake_token,
 )
+from relay.config.secrets import Secret
 from relay.config.sections import (
     DatabaseSection,
     LogSection,
@@ -164,6 +165,15 @@ class Settings(BaseSettings):
         # fits in the grace period.
         wanted_s = max(self.replica.drain_s, self.max_deadline_s() + SETTLE_MARGIN_S)
         return shutdown_deadlines(self.replica.termination_grace_s, wanted_drain_s=wanted_s)
+
+    def connection_strings(self) -> list[tuple[KeyPath, str]]:
+        """Return each connection string in `database` and `databases`, with its key path. The text may be secret."""
+        dsns: list[tuple[KeyPath, Secret | None]] = [
+            (("database", "dsn"), self.database.dsn),
+            (("database", "listen_dsn"), self.database.listen_dsn),
+            *((path, dsn) for path, dsn, *_ in self.databases.connections()),
+        ]
+        return [(path, dsn.get_secret_value()) for path, dsn in dsns if dsn]
 
     def max_attempts_by_destination(self) -> dict[str, int]:
         """Return `max_attempts` by destination name. Endpoints share one entry, keyed by the endpoint name prefix."""

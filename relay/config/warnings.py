@@ -63,9 +63,8 @@ def warnings(settings: Settings) -> list[str]:
 
 
 def _connection_string_warnings(settings: Settings) -> Iterator[str]:
-    database_dsns = [(("database", key), getattr(settings.database, key)) for key in ("dsn", "listen_dsn")]
-    for path, dsn in (*database_dsns, *((path, dsn) for path, dsn, *_ in settings.databases.connections())):
-        for message in dsn_warnings(dsn.get_secret_value()) if dsn else ():
+    for path, dsn in settings.connection_strings():
+        for message in dsn_warnings(dsn):
             yield f"{format_key_path(path)} {message}"
 
 

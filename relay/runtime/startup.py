@@ -85,7 +85,7 @@ def create_pool(
         stay_connected=stay_connected,
         prefer_single=prefer_single,
         warm_up_s=_WARM_UP_S if database.sleeps or (prefer_single and database.name) else 0.0,
-        prepared_statements=database.prepared_statements,
+        prepared_statements=database.uses_prepared_statements,
         connect_timeout_s=database.connect_timeout_s,
         connection_max_age_s=database.connection_max_age_s,
         statement_timeout_s=database.statement_timeout_s,

@@ -15,7 +15,7 @@ import psycopg
 from psycopg import errors
 from psycopg.types.json import Jsonb
 
-from relay.config.dsn import dsn_error, strip_driver
+from relay.config.dsn import dsn_error, normalize_dsn
 from relay.database.connection.system_roots import with_system_roots
 from relay.database.statements import SQL
 from relay.errors import RelayError
@@ -64,8 +64,8 @@ def normalize_destinations(destinations: Destinations) -> dict[str, dict[str, An
 
 
 def libpq_dsn(dsn: str) -> str:
-    """Strips a SQLAlchemy driver suffix such as `+psycopg` from the DSN. Raises RelayError if the DSN is invalid."""
-    plain = strip_driver(dsn)
+    """Converts an application's URL to a DSN that libpq accepts. Raises RelayError if the DSN is invalid."""
+    plain = normalize_dsn(dsn)
     if error := dsn_error(plain):
         raise RelayError(f"outbox_dsn: {error}")
     return plain

@@ -1,10 +1,13 @@
 """Checks that need no database: the configuration, the files that it refers to, and this machine's limits."""
 
 import time
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from relay.config import Settings, warnings
-from relay.config.dsn import parse_dsn
+from relay.config.client_parameters import indicates_pooler
+from relay.config.dsn import client_parameters, parse_dsn
+from relay.config.errors import format_key_path
 from relay.config.memory import payload_plan
 from relay.errors import ConfigError
 from relay.http.resources.limits import memory_limit_bytes, obtain_connection_budget
@@ -41,11 +44,12 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
     except ConfigError as error:
         results = config_error_results(error)
     results += [CheckResult("configuration", "warning", message) for message in warnings(settings)]
+    results += _check_client_parameters(settings)
     results += [*_check_connections(settings, destinations), _check_memory(settings, destinations)]
     results += _check_ca_certificates(settings, destinations)
     results += check_destination_certificates(destinations, time.time())
     results += check_database_certificates(settings, time.time())
-    results += [*_check_tls_speed(settings), *_check_sleep(settings)]
+    results += [*_check_tls_speed(settings), *_check_sleep(settings), *_check_early_tries(settings)]
     results += [note for destination in destinations for note in _destination_notes(destination)]
     for destination in destinations:
         results += [
@@ -61,6 +65,22 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
 def config_error_results(error: ConfigError) -> list[CheckResult]:
     """Returns one failed check result per line of the error message."""
     return [CheckResult("configuration", "fault", line) for line in str(error).splitlines()]
+
+
+def _check_client_parameters(settings: Settings) -> Iterator[CheckResult]:
+    """Reports Rails and Prisma URL parameters. Connection strings with the same message share a result."""
+    keys_by_message: dict[str, list[str]] = defaultdict(list)
+    for path, dsn in settings.connection_strings():
+        key, parameters = format_key_path(path), set(client_parameters(dsn))
+        # A LISTEN connection prepares no statements. The `listen` check reports a pooler that blocks notifications.
+        pooler = set() if key.endswith("listen_dsn") else set(filter(indicates_pooler, parameters))
+        if names := ", ".join(sorted({parameter.partition("=")[0] for parameter in parameters - pooler})):
+            keys_by_message[f"ignoring parameters that only configure the application's client: {names}"].append(key)
+        if pooler:
+            message = f"prepared statements are off, because the URL indicates a pooler: {', '.join(sorted(pooler))}"
+            keys_by_message[message].append(key)
+    for message, keys in keys_by_message.items():
+        yield CheckResult("connection string", "ok", f"{join_names(keys)}: {message}")
 
 
 def _check_connections(settings: Settings, destinations: Sequence[Destination]) -> list[CheckResult]:
@@ -93,9 +113,7 @@ def _check_ca_certificates(settings: Settings, destinations: Sequence[Destinatio
     ]
     if settings.endpoints.is_present and not settings.endpoints.tls.ca_file:
         users.append("endpoints")
-    multidb_dsns = (dsn for _, dsn, *_ in settings.databases.connections())
-    dsns = (settings.database.dsn, settings.database.listen_dsn, *multidb_dsns)
-    if any((parse_dsn(dsn.get_secret_value()) or {}).get("sslrootcert") == "system" for dsn in dsns if dsn):
+    if any((parse_dsn(dsn) or {}).get("sslrootcert") == "system" for _, dsn in settings.connection_strings()):
         users.append("the database")
     if users and (reason := missing_ca_error()):
         yield CheckResult("tls", "warning", f"cannot verify certificates for {join_names(users)}, because {reason}")
@@ -123,6 +141,24 @@ def _check_sleep(settings: Settings) -> Iterator[CheckResult]:
             "(docs/deploy/sleeping-databases.md)"
         )
         yield CheckResult("sleep", "warning", message)
+
+
+def _check_early_tries(settings: Settings) -> Iterator[CheckResult]:
+    """Reports where custom retry delays turn off early tries as a side effect, because `retry.early` is not set."""
+    retries = {name: section.retry for name, section in settings.destinations.items()}
+    if settings.endpoints.is_present:
+        retries["tenant endpoints"] = settings.endpoints.retry
+    names_by_keys: dict[str, list[str]] = defaultdict(list)
+    for name, retry in retries.items():
+        if retry.early is None and retry.explicit_delay_keys:
+            names_by_keys[", ".join(f"retry.{key}" for key in sorted(retry.explicit_delay_keys))].append(name)
+    for keys, names in names_by_keys.items():
+        message = (
+            f"off for {join_names(names)}, because the configuration sets {keys}, so a failed job waits for its full "
+            "retry delay even if the receiver recovers sooner; `retry.early: true` turns them on "
+            "(docs/reference/retries.md)"
+        )
+        yield CheckResult("early tries", "ok", message)
 
 
 def _destination_notes(destination: Destination) -> Iterator[CheckResult]:

@@ -80,6 +80,52 @@ async def test_check_reports_that_max_in_flight_has_no_effect_above_max_in_fligh
     ]
 
 
+async def test_check_lists_the_ignored_url_parameters_without_their_values(relay: Relay, database: str) -> None:
+    url = f"{database}?schema=private&connect_timeout=9&connection_limit=5"
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=url, RELAY_DATABASE_LISTEN_DSN=url)
+    assert (result.code, levels(result)["listen"]) == (0, "ok")
+    level, sentence = verdicts(result)["connection string"]
+    assert level == "ok"
+    assert sentence == (
+        "database.dsn, database.listen_dsn: ignoring parameters that only configure the application's client: "
+        "connection_limit, schema"
+    )
+
+
+async def test_check_reports_that_a_pooler_parameter_turns_off_prepared_statements(relay: Relay, database: str) -> None:
+    url = f"{database}?pgbouncer=true"
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=url, RELAY_DATABASE_LISTEN_DSN=url)
+    assert [each["sentence"] for each in result.lines if each["subject"] == "connection string"] == [
+        "database.dsn: prepared statements are off, because the URL indicates a pooler: pgbouncer=true",
+        "database.listen_dsn: ignoring parameters that only configure the application's client: pgbouncer",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("more", "expected"),
+    [
+        ("    retry: {cap_s: 60, base_s: 1}", ["search, because the configuration sets retry.base_s, retry.cap_s"]),
+        ("defaults: {retry: {factor: 2}}", ["billing, search, because the configuration sets retry.factor"]),
+        (
+            "endpoints: {keys: [{env: KEY}], topics: {order.paid: {}}, retry: {base_s: 1}}",
+            ["tenant endpoints, because the configuration sets retry.base_s"],
+        ),
+        ("    retry: {base_s: 1, early: true}", []),
+        ("    retry: {base_s: 1, early: false}", []),
+    ],
+)
+async def test_check_reports_when_custom_retry_delays_turn_off_early_tries(
+    relay: Relay, configured: Path, more: str, expected: list[str]
+) -> None:
+    configure(configured, more=f"{more}\n")
+    result = await relay("check", "--json", KEY="QUJD" * 10 + "QUI=")
+    assert levels(result)["configuration"] == "ok"
+    found = [each for each in result.lines if each["subject"] == "early tries"]
+    assert [(each["level"], each["sentence"].partition(", so ")[0]) for each in found] == [
+        ("ok", f"off for {text}") for text in expected
+    ]
+
+
 async def test_check_fails_if_the_drain_time_exceeds_the_termination_grace_period(
     relay: Relay, configured: Path
 ) -> None:

@@ -2,14 +2,17 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from urllib.parse import urlencode
 
 import psycopg
 import pytest
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from relay.config.sections import DatabaseSection
 from relay.database.connection.pipeline import PipelineExecutor
 from relay.database.connection.pool import Database
+from relay.runtime.startup import create_pool
 from tests.support.statement_cache import Pooler, StatementCache
 
 PREPARED = b"SELECT count(*) FROM pg_prepared_statements"
@@ -39,6 +42,14 @@ async def test_unknown_pooler_that_reorders_responses_works_with_the_suggested_s
             with pytest.raises(psycopg.OperationalError, match=r"set database\.prepared_statements to false"):
                 await database.fetch("now", {})
         async with Database(dsn, name="relay pooled", pool_size=1, prepared_statements=False) as database:
+            assert len(await database.fetch("now", {})) == 1
+
+
+async def test_unknown_pooler_that_reorders_responses_works_if_the_url_indicates_a_pooler(migrated: str) -> None:
+    async with behind("unknown", migrated) as dsn:
+        url = f"postgresql://?{urlencode(conninfo_to_dict(dsn))}&pgbouncer=true"
+        section = DatabaseSection.model_validate({"dsn": url})
+        async with create_pool(section, "relay pooled", on_warning=print) as database:
             assert len(await database.fetch("now", {})) == 1
 
 

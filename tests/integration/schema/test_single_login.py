@@ -4,7 +4,7 @@
 import json
 
 import pytest
-from psycopg.conninfo import make_conninfo
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
@@ -67,9 +67,24 @@ async def test_captures_and_endpoints_deliver_in_single_login_mode(mine, sandbox
     await installation.close()
     for path in ("/search", "/acme"):
         assert [json.loads(each.body)["op"] for each in arrivals if each.path == path] == ["snapshot", "deleted"]
-    [warning] = [each for each in map(json.loads, checked.output.splitlines()) if each["subject"] == "privileges"]
-    assert (checked.code, warning["level"]) == (0, "warning")
-    assert "can also read, change and delete every job" in warning["sentence"]
+    assert checked.code == 0
+
+
+async def test_check_has_no_warning_for_a_single_login_with_the_applications_url(mine, sandbox, tmp_path) -> None:
+    url = "postgres://{user}@{host}:{port}/{dbname}?pool=5&encoding=unicode".format_map(conninfo_to_dict(mine))
+    installation = Installation(sandbox, tmp_path, url)
+    installation.base_settings = {}
+    # Unlike a default server, the test server allows prepared transactions, which causes a warning about NOTIFY.
+    installation.configure({"search": {"url": "http://127.0.0.1:9/", "topics": ["*"]}}, replica={"notify": False})
+    await installation.succeed("migrate")
+    await installation.succeed("sync")
+    await installation.start()
+    checked = await installation.command("check", "--schema", "--json")
+    await installation.close()
+    results = [json.loads(line) for line in checked.output.splitlines()]
+    assert [each for each in results if each["level"] != "ok"] == []
+    [privileges] = [each["sentence"] for each in results if each["subject"] == "privileges"]
+    assert "single login without roles, so the application can change any job" in privileges
 
 
 async def test_single_login_mode_grants_public_the_same_privileges_as_a_normal_install(mine, copy) -> None:

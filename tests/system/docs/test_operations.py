@@ -145,14 +145,14 @@ def test_documented_create_role_statements_match_the_schema() -> None:
 
 
 def test_documented_tls_connection_string_is_parsed_by_libpq(tmp_path: Path) -> None:
-    secure, _ = blocks(DATABASE, "yaml")
+    _, secure, _ = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(secure)
     parts = conninfo_to_dict(load(tmp_path / "relay.yaml", {}).database.dsn.text())
     assert (parts["sslmode"], parts["host"], parts["sslkey"]) == ("verify-full", "db.example", "/etc/relay/client.key")
 
 
 def test_documented_connection_pooler_configuration_loads(tmp_path: Path) -> None:
-    _, pooler = blocks(DATABASE, "yaml")
+    _, _, pooler = blocks(DATABASE, "yaml")
     (tmp_path / "relay.yaml").write_text(pooler)
     database = load(tmp_path / "relay.yaml", {}).database
     assert (database.prepared_statements, database.listen_dsn is None) == (False, False)

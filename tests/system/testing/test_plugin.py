@@ -229,6 +229,14 @@ def test_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str
     assert printed.splitlines()[-1].startswith("1 passed"), printed
 
 
+@pytest.mark.long
+def test_fixture_accepts_a_url_with_client_parameters(new_database: str, tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
+    (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
+    printed = run_pytest(tmp_path, TEST_DATABASE=f"{new_database}?schema=public&connection_limit=5")
+    assert printed.splitlines()[-1].startswith("1 passed"), printed
+
+
 def test_connection_error_shows_the_database_name_but_not_the_password(postgres: Postgres, tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")

@@ -120,8 +120,8 @@ def test_sqlalchemy_driver_suffix_in_the_scheme_is_ignored(loaded: Load, scheme:
 @pytest.mark.parametrize(
     ("dsn", "sentence"),
     [
-        ("postgresql://relay:hunter2@h/app?schema=public", "has the parameter schema, which libpq does not support"),
-        ("postgresql+asyncpg://relay:hunter2@h/app?sslmode=require&pgbouncer=true", "has the parameter pgbouncer,"),
+        ("postgresql://relay:hunter2@h/app?charset=utf8", "has the parameter charset, which libpq does not support"),
+        ("postgresql+asyncpg://relay:hunter2@h/app?sslmode=require&charset=utf8", "has the parameter charset,"),
         ("host=h pool=5 password=hunter2", "has the parameter pool,"),
         ("jdbc:postgresql://h/app?password=hunter2", "must begin with postgresql://"),
         ('"postgresql://relay:hunter2@h/app"', "must begin with postgresql://"),
