@@ -139,7 +139,8 @@ BEGIN
                j.entity_key, j.idempotency_key, j.created_at, greatest(j.scheduled_at, j.created_at) AS due_at,
                j.discard_reason,
                CASE WHEN j.destination = b.source
-                    THEN coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) ELSE 0 END AS bytes
+                    THEN coalesce(outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes), 0)
+                    ELSE 0 END AS bytes
           FROM outbox.job j
          WHERE j.id > b.copied_up_to AND j.id <= b.cut_id
          ORDER BY j.id

@@ -6,7 +6,7 @@
 -- INSERT. A single trigger performs six steps for each row:
 --
 --   1. Reject values in columns that only the relay may set.
---   2. Fill in the defaults.
+--   2. Fill in the defaults, and record the size of a large payload.
 --   3. Validate the input.
 --   4. If the job has no destination, route it to its topic's subscribers and its tenant's endpoints.
 --   5. Validate the row's state against the rules in job.sql.
@@ -26,6 +26,7 @@
 -- Step 1 detects an explicit id by comparing it with the session's currval. A role with table-level INSERT, such as the
 -- owner during a restore or backfill, may set any column. The main variables are:
 --
+--   size       the payload's size in bytes; null in the fast path unless the row is typical
 --   drawn      the last id that this session obtained from the sequence
 --   chosen     the first relay-only column that has a non-default value
 --   broken     the name of the first violated input rule
@@ -41,6 +42,7 @@ CREATE FUNCTION outbox.route() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    size integer;
     drawn bigint;
     chosen text;
     broken text;
@@ -56,17 +58,16 @@ BEGIN
         -- Steps 1 to 3 would neither change nor refuse a usual row, and this test costs much less than they do. It may
         -- be stricter than the steps, but never more lenient. Texts are compared fastest in the collation "C".
         BEGIN
-            EXIT accept WHEN
+            size := CASE WHEN
                 NEW.status = 'pending' AND NEW.holds_lane AND NOT NEW.redrive AND NEW.attempts = 0 AND NEW.claims = 0
                 AND NEW.locked_until IS NULL AND NEW.finished_at IS NULL AND NEW.locked_by IS NULL
                 AND NEW.scheduled_at IS NULL AND NEW.reported_at IS NULL
                 AND (NEW.expires_at, NEW.discard_reason, NEW.superseded_by, NEW.revived,
-                     NEW.planned_at, NEW.failure_since, NEW.failure_kind, NEW.not_before) IS NULL
+                     NEW.planned_at, NEW.failure_since, NEW.failure_kind, NEW.not_before, NEW.uncompressed_bytes) IS NULL
                 AND NEW.created_at = now() AND NEW.run_at = NEW.created_at
                 AND NEW.priority = ANY ('{0,1,2,3}') AND NEW.max_attempts IS NULL
                 AND NEW.body IS NULL AND NEW.content_type IS NULL AND NEW.headers IS NULL
                 AND (current_setting('outbox.traceparent', true) <> '') IS NOT TRUE
-                AND octet_length(NEW.payload::text) <= 1048576
                 AND (octet_length(NEW.entity_key) <= 512 AND NEW.entity_key <> '') IS NOT FALSE
                 AND (octet_length(NEW.tenant) BETWEEN 1 AND 255) IS NOT FALSE
                 AND octet_length(NEW.idempotency_key) <= 255 AND NEW.idempotency_key <> ''
@@ -75,7 +76,14 @@ BEGIN
                 AND NEW.topic COLLATE "C" !~ '[^A-Za-z0-9_.:/-]' AND NOT starts_with(NEW.topic COLLATE "C", 'relay.')
                 AND (octet_length(NEW.destination) <= 63 AND NEW.destination COLLATE "C" >= 'a'
                      AND NEW.destination COLLATE "C" !~ '[^a-z0-9_-]') IS NOT FALSE
-                AND NEW.id = currval('outbox.job_id_seq');
+                AND NEW.id = currval('outbox.job_id_seq')
+                THEN octet_length(NEW.payload::text) END;
+            -- PostgreSQL compresses values only in a row of about 2 kB or more.
+            EXIT accept WHEN size <= 1024;
+            IF size <= 1048576 THEN
+                NEW.uncompressed_bytes := size;
+                EXIT accept;
+            END IF;
         EXCEPTION WHEN object_not_in_prerequisite_state THEN
             NULL; -- This session has drawn no id.
         END;
@@ -100,6 +108,7 @@ BEGIN
             WHEN NEW.failure_since IS NOT NULL THEN 'failure_since'
             WHEN NEW.failure_kind IS NOT NULL THEN 'failure_kind'
             WHEN NEW.not_before IS NOT NULL THEN 'not_before'
+            WHEN NEW.uncompressed_bytes IS NOT NULL THEN 'uncompressed_bytes'
         END;
         IF chosen IS NULL THEN
             -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
@@ -149,6 +158,10 @@ BEGIN
             END IF;
         END IF;
 
+        -- Large headers can make a row wide enough for a small payload to be compressed.
+        size := octet_length(NEW.payload::text);
+        NEW.uncompressed_bytes := CASE WHEN size > 1024 OR pg_column_size(NEW.headers) > 512 THEN size END;
+
         -- 3. The rules for input. As among constraints, the first broken one in the order of names is reported. A
         -- restore inserts claimed jobs too, which older versions accepted. Lengths are checked apart from characters,
         -- because PostgreSQL is slow to match a bound such as {1,255}. Patterns with a backslash are in dollar quotes,
@@ -159,7 +172,7 @@ BEGIN
                     THEN 'job_entity_key_is_1_to_512_bytes'
                 WHEN octet_length(NEW.idempotency_key) > 255 OR NEW.idempotency_key ~ $re$^$|[^!-~]|[.,;"\\]$re$
                     THEN 'job_idempotency_key_is_visible_ascii_without_dot'
-                WHEN octet_length(NEW.payload::text) > 1048576
+                WHEN size > 1048576
                     THEN 'job_payload_is_at_most_1_mib'
                 WHEN NOT isfinite(NEW.run_at)
                     THEN 'job_run_at_is_finite'

@@ -93,6 +93,9 @@ CREATE TABLE outbox.job (
     failure_kind    text,
     not_before      timestamptz,
 
+    -- The size of a payload that PostgreSQL might compress, set by the insert trigger; see outbox.content_bytes.
+    uncompressed_bytes integer,
+
     CONSTRAINT job_pkey PRIMARY KEY (id)
 ) WITH (
     -- Leaves room on each page for the new row versions that claiming and settling a job write.
@@ -105,7 +108,9 @@ CREATE TABLE outbox.job (
     autovacuum_vacuum_cost_delay = 0
 );
 
--- Payloads are stored uncompressed, so that claiming a job does not have to decompress them.
+-- The migrations leave compression off, because replicas before release 1.17 count compressed bytes and would fetch
+-- too many payloads. `relay compression enable` changes both columns to STORAGE EXTENDED, and `relay migrate` does the
+-- same for a new outbox in a single-database setup.
 ALTER TABLE outbox.job
     ALTER COLUMN payload SET STORAGE EXTERNAL,
     ALTER COLUMN body SET STORAGE EXTERNAL;
@@ -137,6 +142,20 @@ COMMENT ON COLUMN outbox.job.failure_since IS 'When the job began to fail.';
 COMMENT ON COLUMN outbox.job.failure_kind IS 'The kind of its last failure, such as unavailable or rejected.';
 COMMENT ON COLUMN outbox.job.not_before IS
     'No early try comes sooner. Null once the job was made due because one had arrived that had failed like it.';
+COMMENT ON COLUMN outbox.job.uncompressed_bytes IS
+    'The size of the payload when it was inserted. Null for a body, and for a payload that is too small to compress.';
+
+-- Returns the size of a job's payload or body for byte budgets, or null if the job has neither. It never reads or
+-- decompresses the value. PostgreSQL can report the uncompressed size of a bytea value, but not of a json value, so a
+-- compressed payload relies on `uncompressed_bytes`. Without a recorded size, it counts as the 1 MiB limit.
+--
+-- The function is inlined, which a SET clause would prevent. Names in this form of body are resolved when the function
+-- is created, so it does not depend on the caller's search_path.
+CREATE FUNCTION outbox.content_bytes(payload json, body bytea, uncompressed_bytes integer) RETURNS integer
+    LANGUAGE sql STABLE
+    RETURN CASE WHEN pg_catalog.pg_column_compression(payload) IS NULL
+                THEN coalesce(pg_catalog.pg_column_size(payload), pg_catalog.octet_length(body))
+                ELSE coalesce(uncompressed_bytes, 1048576) END;
 
 
 -- Row validation

@@ -48,7 +48,7 @@ GRANT INSERT (topic, destination, entity_key, payload, body, content_type, heade
 -- trigger lets a role with table-level INSERT set them to any value.
 GRANT INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
               scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since, failure_kind,
-              not_before)
+              not_before, uncompressed_bytes)
    ON outbox.job TO outbox_producer;
 
 GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered, outbox.schedule, outbox.unschedule TO outbox_producer;
@@ -106,6 +106,9 @@ GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 -- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.
 GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
+
+-- This function reads only its arguments. PUBLIC keeps it available to a replica role whose grants are managed manually.
+GRANT EXECUTE ON FUNCTION outbox.content_bytes TO PUBLIC, outbox_relay;
 
 GRANT EXECUTE ON FUNCTION
     outbox.subscribers, outbox.route_unrouted, outbox.fire_timers, outbox.fire_due_timers,

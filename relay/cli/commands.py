@@ -52,6 +52,7 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
         "replay": CommandEntry("replay.commands:replay", "Resend jobs that were already delivered."),
         "backfill": CommandEntry("replay.backfill:backfill", "Copy past jobs from another destination to a new one."),
         "operations": CommandEntry("observe:operations", "Show the audit log."),
+        "compression": CommandEntry("compression:compression", "Show, enable or disable payload compression."),
     },
     "Customer webhooks": {
         "endpoint": CommandEntry("endpoints:endpoint", "Manage your customers' webhook endpoints."),

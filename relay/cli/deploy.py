@@ -48,6 +48,9 @@ async def migrate(
     The command also creates the outbox_producer, outbox_relay and outbox_reader roles. If the user cannot create roles,
     the outbox is installed without them, for use with a single database login.
 
+    A new outbox stores large payloads compressed, unless the configuration has a `databases` section or you use --sql.
+    See `relay compression`.
+
     If the configuration has an `endpoints` section, the command also builds two indexes and creates the
     outbox_endpoints role. The --sql output does not include those indexes or that role, and --check exits with code 1
     until the indexes exist.
@@ -84,6 +87,7 @@ async def _migrate(settings: Settings, *, roles: bool | None) -> None:
         settings.database.current_dsn(),
         endpoints=settings.endpoints.is_present,
         roles=roles,
+        compress_if_new=not settings.databases.is_present,
         connect_timeout_s=settings.database.connect_timeout_s,
         report=lambda text: print_text("\n".join(map(printable, text.split("\n")))),
         warn=_warn,

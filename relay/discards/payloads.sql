@@ -6,7 +6,7 @@
 -- order   as given.
 WITH sized AS MATERIALIZED (
     SELECT i.id, i.ordinal,
-           (SELECT coalesce(pg_column_size(j.payload), pg_column_size(j.body))
+           (SELECT outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes)
               FROM outbox.job j WHERE j.id = i.id) AS bytes
       FROM unnest(%(ids)s::bigint[]) WITH ORDINALITY AS i (id, ordinal)
 )

@@ -108,7 +108,7 @@ async def retry_on_lock_timeout(subject: str, change: Callable[[], Awaitable[obj
             return
     raise SchemaError(
         f"{subject}: a table stayed locked for {_LOCK_TRIES} tries of {LOCK_TIMEOUT_S} s; "
-        "end the transaction that holds it (pg_stat_activity) and run `relay migrate` again"
+        "end the transaction that holds it (pg_stat_activity) and run the command again"
     )
 
 

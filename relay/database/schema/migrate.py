@@ -50,6 +50,7 @@ from relay.database.schema.roles import (
     report_direct_grants,
     should_omit_roles,
 )
+from relay.database.schema.storage import set_compression
 from relay.database.schema.upgrade import CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
@@ -65,6 +66,7 @@ async def migrate(
     *,
     endpoints: bool = False,
     roles: bool | None = None,
+    compress_if_new: bool = False,
     report: Callable[[str], None] = lambda _: None,
     warn: Callable[[str], None] = lambda _: None,
     connect_timeout_s: float = _CONNECT_TIMEOUT_S,
@@ -79,6 +81,9 @@ async def migrate(
     A new installation uses the relay's roles if they exist or can be created, unless `roles` is False. An existing
     installation without roles gets them only if `roles` is True.
 
+    If `compress_if_new` is true, a new installation stores large payloads compressed. Pass it only if no older replica
+    can use the new outbox. With multiple databases, older replicas could already be waiting to serve it.
+
     Any number of processes may call this concurrently. Only one applies the migrations, while it holds an advisory lock
     on a second connection.
 
@@ -88,7 +93,7 @@ async def migrate(
     a table stays locked, or an index build times out during a first installation through a pooler.
     """
     migrations = known_migrations() if migrations is None else migrations
-    connect = functools.partial(_connect, dsn, connect_timeout_s)
+    connect = functools.partial(connect_migrator, dsn, connect_timeout_s)
     async with (
         connect() as lock_holder,
         connect() as worker,
@@ -101,7 +106,10 @@ async def migrate(
             worker.locks_each_transaction = True
             return await upgrade()
         async with _migration_lock(lock_holder, worker, connect_timeout_s):
-            return await upgrade()
+            applied = await upgrade()
+            if compress_if_new and len(applied) == len(known_migrations()):
+                await set_compression(worker, enabled=True)
+            return applied
 
 
 @contextlib.asynccontextmanager
@@ -386,7 +394,8 @@ def _connection_error(server: str, error: Exception) -> DatabaseUnavailableError
 
 
 @contextlib.asynccontextmanager
-async def _connect(dsn: str, connect_timeout_s: float) -> AsyncIterator[MigrationConnection]:
+async def connect_migrator(dsn: str, connect_timeout_s: float) -> AsyncIterator[MigrationConnection]:
+    """Opens a connection for schema changes."""
     async with await _open(dsn, connect_timeout_s) as connection:
         migrator = MigrationConnection(
             connection, LOCK_TIMEOUT_S, lambda: is_shared(connection, dsn, connect_timeout_s)

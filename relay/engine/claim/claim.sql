@@ -62,7 +62,7 @@ due AS MATERIALIZED (
       FROM range r
      CROSS JOIN LATERAL (
            SELECT d.id, d.destination, d.entity_key, d.run_at, d.attempts > 0 AS retry,
-                  pg_column_size(d.payload) AS payload_bytes, pg_column_size(d.body) AS body_bytes
+                  outbox.content_bytes(d.payload, d.body, d.uncompressed_bytes) AS bytes
              FROM outbox.job d
             WHERE d.status = 'pending'
               AND d.destination = r.destination
@@ -132,7 +132,7 @@ locked_holder AS MATERIALIZED (
       FROM holder h
      CROSS JOIN LATERAL (
            SELECT k.id, k.destination, k.entity_key, k.status, k.priority, k.run_at, k.attempts > 0 AS retry,
-                  pg_column_size(k.payload) AS payload_bytes, pg_column_size(k.body) AS body_bytes
+                  outbox.content_bytes(k.payload, k.body, k.uncompressed_bytes) AS bytes
              FROM outbox.job k
             WHERE k.id = h.id
               AND k.holds_lane
@@ -144,13 +144,11 @@ locked_holder AS MATERIALIZED (
 ),
 candidate AS MATERIALIZED (
     SELECT c.*
-      FROM (SELECT d.id, d.destination, d.ordinal, d.free, d.retries_free, d.max_bytes, d.run_at, d.retry,
-                   coalesce(d.payload_bytes, d.body_bytes) AS bytes
+      FROM (SELECT d.id, d.destination, d.ordinal, d.free, d.retries_free, d.max_bytes, d.run_at, d.retry, d.bytes
               FROM due d
              WHERE d.entity_key IS NULL
              UNION ALL
-            SELECT h.id, h.destination, h.ordinal, h.free, h.retries_free, h.max_bytes, h.run_at, h.retry,
-                   coalesce(h.payload_bytes, h.body_bytes) AS bytes
+            SELECT h.id, h.destination, h.ordinal, h.free, h.retries_free, h.max_bytes, h.run_at, h.retry, h.bytes
               FROM locked_holder h
              WHERE h.can_run
            ) c

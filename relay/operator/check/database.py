@@ -25,6 +25,7 @@ from relay.multidb.findings import unavailable_finding
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
 from relay.operator.check_result import CheckResult
+from relay.operator.compression import check_compression
 from relay.operator.findings.outbox_rules import tables_unusable_finding
 from relay.operator.restore.overtaking_jobs import find_overtaking_jobs
 from relay.text.counts import pluralize
@@ -127,6 +128,7 @@ async def _check_with_pool(
         for result in (
             *grants,
             *await _check_publications(database),
+            *await check_compression(database),
             *await check_deployment(database, settings, destinations),
         ):
             yield result

@@ -192,7 +192,8 @@ class Destinations:
             or await self._unsupported_conditions_error(destinations)
         )
 
-    async def _replicas_older_than(self, release: tuple[int, int]) -> list[str]:
+    async def replicas_older_than(self, release: tuple[int, int]) -> list[str]:
+        """Returns the names of the replicas whose major and minor version is lower than `release`."""
         replicas, last, earlier = await self._database.transact(("replicas", {}), ("last_visit", {}), ("visitors", {}))
         # Include replicas that only check the database periodically, even if other replicas are connected. Such a
         # replica also starts delivering when it finds work.
@@ -202,7 +203,7 @@ class Destinations:
 
     async def _unsupported_conditions_error(self, destinations: Sequence[Destination]) -> str | None:
         affected = [each.name for each in destinations if any(template.has_when_or_query for template in each.requests)]
-        if not affected or not (older := await self._replicas_older_than(_CONDITIONS_SINCE)):
+        if not affected or not (older := await self.replicas_older_than(_CONDITIONS_SINCE)):
             return None
         return (
             f"the requests of {', '.join(affected)} set when or query, but replicas of an earlier release are running "
@@ -212,7 +213,7 @@ class Destinations:
 
     async def _unsupported_bodies_error(self, destinations: Sequence[Destination]) -> str | None:
         affected = [each.name for each in destinations if any(template.overrides_content for template in each.requests)]
-        if not affected or not (older := await self._replicas_older_than(_BODIES_SINCE)):
+        if not affected or not (older := await self.replicas_older_than(_BODIES_SINCE)):
             return None
         return (
             f"the requests of {', '.join(affected)} set body, content_type or send_body, but replicas of an earlier "

@@ -28,6 +28,7 @@ CHOSEN = {
     "failure_since": "2002-02-02",
     "failure_kind": "rejected",
     "not_before": "2222-02-02",
+    "uncompressed_bytes": "1",
 }
 WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (%s, 'x', '{}')"
 

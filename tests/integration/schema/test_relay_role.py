@@ -44,6 +44,8 @@ UNEXPLAINED.add("copy_truncate")
 # The owner of a captured table runs these statements, as a member of outbox_producer.
 UNEXPLAINED |= {"capture_add", "capture_remove", "capture_example", "capture_dismiss"}
 UNEXPLAINED |= {"snapshot_preview", "snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
+# The owner of the outbox runs these statements.
+UNEXPLAINED |= {"compression_enable", "compression_disable"}
 # These statements read Citus catalog tables. tests/system/citus runs them as outbox_relay through `relay check`.
 UNEXPLAINED |= {"citus_self", "citus_nodes", "citus_writers"}
 

@@ -39,6 +39,7 @@ erased AS (
            headers = NULL,
            payload = NULL,
            body = '',
+           uncompressed_bytes = NULL,
            content_type = coalesce(j.content_type, 'application/json')
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination

@@ -21,7 +21,7 @@ BEGIN
           -- The trigger job_route rejects any value other than the default in these columns.
           INSERT (id, status, holds_lane, redrive, attempts, claims, locked_until, finished_at, locked_by, created_at,
                   scheduled_at, reported_at, discard_reason, superseded_by, revived, planned_at, failure_since,
-                  failure_kind, not_before),
+                  failure_kind, not_before, uncompressed_bytes),
           SELECT (id)
        ON outbox.job TO outbox_producer;
     GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO outbox_producer;
@@ -57,6 +57,7 @@ BEGIN
     GRANT SELECT ON outbox.timer TO outbox_reader;
     GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
     GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.content_bytes TO PUBLIC, outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 
     GRANT SELECT, UPDATE, DELETE ON outbox.job TO outbox_relay;

@@ -21,7 +21,7 @@ WITH merging AS MATERIALIZED (
 ),
 scanned AS MATERIALIZED (
     SELECT j.id, j.destination, j.status, j.topic, j.entity_key, j.idempotency_key, j.created_at, j.discard_reason,
-           coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) AS bytes
+           coalesce(outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes), 0) AS bytes
       FROM outbox.job j
      WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint
      ORDER BY j.id

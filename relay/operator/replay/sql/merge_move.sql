@@ -20,7 +20,7 @@ evaluated AS MATERIALIZED (
       FROM scanned s
       JOIN outbox.backfill b ON b.destination = %(destination)s
       LEFT JOIN LATERAL (
-           SELECT coalesce(pg_column_size(j.payload), pg_column_size(j.body), 0) AS bytes
+           SELECT coalesce(outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes), 0) AS bytes
              FROM outbox.job j
             CROSS JOIN LATERAL (
                   SELECT k.destination, k.entity_key, k.id

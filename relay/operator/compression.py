@@ -1,0 +1,79 @@
+"""Shows and changes whether large payloads are stored compressed."""
+
+from dataclasses import dataclass, replace
+
+from relay.config.sections import DatabaseSection
+from relay.database.connection.pool import Database
+from relay.database.schema.migrate import connect_migrator
+from relay.database.schema.preflight import preflight
+from relay.database.schema.storage import set_compression
+from relay.errors import RelayError
+from relay.operator.check_result import CheckResult
+from relay.operator.destinations.registry import Destinations
+from relay.text.commands import shell_quote
+from relay.text.counts import join_names
+
+# The first release whose byte budgets count uncompressed bytes.
+_UNCOMPRESSED_SIZES_SINCE = (1, 17)
+
+
+@dataclass(frozen=True, slots=True)
+class Compression:
+    """Whether new large payloads are compressed. `algorithm` is the server's `default_toast_compression`."""
+
+    enabled: bool
+    algorithm: str
+
+    @property
+    def summary(self) -> str:
+        """The state as a sentence."""
+        if self.enabled:
+            return f"new payloads over about 2 kB are compressed with {self.algorithm}"
+        return "new payloads are stored uncompressed"
+
+
+async def read_compression(database: Database) -> Compression:
+    """Returns the current state."""
+    [row] = await database.fetch("compression_enabled", {})
+    return Compression(row.is_enabled, row.algorithm)
+
+
+async def change_compression(database: Database, section: DatabaseSection, *, enabled: bool) -> Compression:
+    """Enables or disables compression. Raises RelayError if the user is not the owner, or a replica is too old."""
+    current = await read_compression(database)
+    if current.enabled == enabled:
+        return current
+    if enabled and (older := await _older_replicas(database)):
+        raise RelayError(
+            f"nothing was changed: replicas before release 1.17 are running or visiting ({join_names(older)}), and "
+            "could run out of memory on compressed payloads; upgrade all replicas first"
+        )
+    async with connect_migrator(section.current_dsn(), section.connect_timeout_s) as worker:
+        async with worker.transaction() as connection:
+            state = await preflight(connection)
+        if not state.owns:
+            raise RelayError(
+                f"nothing was changed: user {state.user} does not own the schema outbox; connect as "
+                f"{shell_quote(str(state.owner))}, as you do for `relay migrate`"
+            )
+        await set_compression(worker, enabled=enabled)
+    return replace(current, enabled=enabled)
+
+
+async def check_compression(database: Database) -> list[CheckResult]:
+    """Returns the line of `relay check` about compression. There is none while a rollout prevents enabling it."""
+    current, older = await read_compression(database), await _older_replicas(database)
+    if current.enabled and older:
+        message = (
+            f"replicas before release 1.17 ({join_names(older)}) could run out of memory on compressed payloads: "
+            "upgrade them, or run `relay compression disable`"
+        )
+        return [CheckResult("compression", "warning", message)]
+    if older:
+        return []
+    advice = "" if current.enabled else "; if they exceed 2 kB, `relay compression enable` saves disk space and WAL"
+    return [CheckResult("compression", "ok", current.summary + advice)]
+
+
+async def _older_replicas(database: Database) -> list[str]:
+    return await Destinations(database).replicas_older_than(_UNCOMPRESSED_SIZES_SINCE)
