@@ -43,9 +43,13 @@ async def kill_at_the_limit(replica: Replica) -> None:
     await replica.kill()
 
 
-async def test_payloads_of_1_mib_stay_within_the_payload_budget(installation: Installation, jobs: Jobs, report) -> None:
+@pytest.mark.parametrize("compression", ["disable", "enable"])
+async def test_payloads_of_1_mib_stay_within_the_payload_budget(
+    installation: Installation, jobs: Jobs, report, compression
+) -> None:
     jobs.receiver.answer = respond_slowly
     installation.configure(jobs.destinations, replica={"payload_budget_bytes": BUDGET_MIB * MIB})
+    await installation.succeed("compression", compression)
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     replica = await installation.spawn()
     await jobs.all_done(replica)
