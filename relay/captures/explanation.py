@@ -188,6 +188,11 @@ def delivery_warnings(
             f"no destination subscribes to {', '.join(unsubscribed)}, so these jobs from {capture.table} stay unrouted"
         )
         remedy = f"add {capture.topic}.* to the topics of a destination, and run `relay sync` and `relay route`"
+        if len(unsubscribed) < len(by_topic):
+            remedy += (
+                "; if that destination should ignore these events, give it a filter first "
+                "(docs/produce/triggers.md#send-only-some-events)"
+            )
         yield _problem("no_subscriber", "warning", cause, remedy)
     for snapshot in snapshots:
         if snapshot.finished_at is None:

@@ -150,7 +150,8 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
                 )
             target = path_with_query(request.path, request.query)
             targets_document = request.path or field_names(target) or request.method != "POST"
-            if settings.databases.is_present and targets_document and DATABASE_FIELD not in target:
+            names_database = DATABASE_FIELD in target + (request.body.parsed.text if request.body else "")
+            if settings.databases.is_present and targets_document and not names_database:
                 yield (
                     f"{key}.path has no {DATABASE_FIELD}, so jobs from different databases can overwrite or delete "
                     "the same document, in any order; add it unless keys are unique across databases"

@@ -28,17 +28,6 @@ def check_filtered_events(destination: Destination) -> Iterator[CheckResult]:
         yield CheckResult("configuration", "warning", message)
 
 
-def check_filtered_deletes(destination: Destination) -> Iterator[CheckResult]:
-    """Warns if a destination mirrors a table and has a filter: a row that stops matching stays at the receiver."""
-    if destination.filter is not None and any(template.may_delete for template in destination.requests):
-        message = (
-            f"destinations.{destination.name}.filter discards jobs, but {destination.name} sends DELETE requests, "
-            "so a row that stops matching the filter stays at the receiver: move the condition to `when` in the "
-            "requests entry, and set `otherwise` to the DELETE"
-        )
-        yield CheckResult("configuration", "warning", message)
-
-
 def check_delete_paths(destination: Destination) -> Iterator[CheckResult]:
     """Warns if a DELETE request identifies no resource in its path, query or body template.
 

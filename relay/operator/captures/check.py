@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.model.captures import Capture
 from relay.model.destination import Destination
 from relay.operator.captures.payload_check import payload_warnings
-from relay.operator.captures.payload_check.payloads import CapturedTable
+from relay.operator.captures.payload_check.payloads import CapturedTable, Column
 from relay.operator.check_result import CheckResult
 from relay.text.counts import pluralize
 
@@ -54,11 +54,11 @@ async def check_captures(database: Database, destinations: Sequence[Destination]
 
 async def read_tables(database: Database, captures: Sequence[Capture]) -> list[CapturedTable]:
     """Adds each table's columns and unique indexes to its capture."""
-    columns, indexes = await database.transact(("capture_columns", {}), ("capture_unique_keys", {}))
-    column_types = defaultdict[str, dict[str, str | None]](dict)
-    for column in columns:
-        column_types[column.table][column.name] = column.json_type
+    attributes, indexes = await database.transact(("capture_columns", {}), ("capture_unique_keys", {}))
+    columns = defaultdict[str, dict[str, Column]](dict)
+    for attribute in attributes:
+        columns[attribute.table][attribute.name] = attribute.into(Column)
     unique_keys = defaultdict[str, list[list[str]]](list)
     for index in indexes:
         unique_keys[index.table].append(index.columns)
-    return [CapturedTable(each, column_types[each.table], unique_keys[each.table]) for each in captures]
+    return [CapturedTable(each, columns[each.table], unique_keys[each.table]) for each in captures]

@@ -20,7 +20,6 @@ from relay.operator.client_certificates import check_database_certificates, chec
 from relay.operator.config_warnings import (
     check_delete_paths,
     check_doubled_braces,
-    check_filtered_deletes,
     check_filtered_events,
     check_unquoted_summary,
 )
@@ -54,7 +53,6 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
     for destination in destinations:
         results += [
             *check_filtered_events(destination),
-            *check_filtered_deletes(destination),
             *check_delete_paths(destination),
             *check_doubled_braces(destination),
             *check_unquoted_summary(destination),

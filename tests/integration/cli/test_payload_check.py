@@ -6,7 +6,7 @@ from relay.captures.listing import defined_captures
 from relay.config import load
 from relay.model.captures import SHAPES
 from relay.operator.captures.check import read_tables
-from relay.operator.captures.payload_check.payloads import derive_payloads
+from relay.operator.captures.payload_check.payloads import Column, derive_payloads
 from relay.operator.captures.tables import connect
 from tests.support.schema.captured import Shop, shop, shop_dsn
 
@@ -31,7 +31,7 @@ async def captured_table(shop):
 
 
 def assert_describes(expected, value):
-    assert expected.json_type == JSON_TYPES[type(value)]
+    assert expected.kind == JSON_TYPES[type(value)]
     assert not expected.choices or value in expected.choices
     if isinstance(value, dict):
         required = {name for name, member in expected.members.items() if member.presence == "always"}
@@ -53,6 +53,19 @@ async def test_derived_structure_describes_every_real_payload(shop: Shop, shape,
         assert bool(event.text) == bool(derived[event.topic])
         if event.text:
             assert_describes(derived[event.topic], event.payload)
+
+
+async def test_columns_have_their_kind_enum_labels_and_sources(shop: Shop):
+    shop.owner.execute("""
+        CREATE TYPE state AS ENUM ('new', 'paid');
+        ALTER TABLE orders ADD state state NOT NULL, ADD tags text[], ADD paid_at date, ADD extra jsonb,
+                           ADD is_large boolean GENERATED ALWAYS AS (total > 100) STORED;
+        SELECT outbox.capture('orders')""")
+    assert list((await captured_table(shop)).columns.values())[4:] == [
+        Column("string", is_nullable=False, labels=["new", "paid"], sources=[]),
+        *(Column(kind, labels=[], sources=[]) for kind in ("array", "timestamp", None)),
+        Column("boolean", labels=[], sources=["total"]),
+    ]
 
 
 async def test_unique_keys_omit_expressions_and_included_columns(shop: Shop):

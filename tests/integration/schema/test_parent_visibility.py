@@ -20,7 +20,7 @@ def tables(shop: Shop):
         CREATE TABLE projects (id int PRIMARY KEY, is_public boolean NOT NULL);
         CREATE TABLE issues (id int PRIMARY KEY, project_id int REFERENCES projects ON DELETE CASCADE);
         INSERT INTO projects VALUES (1, true), (2, false); INSERT INTO issues VALUES (1, 1)""")
-    shop.owner.execute(snippet("docs/produce/mirroring.md", "parent"))
+    shop.owner.execute(snippet("docs/produce/mirroring.md", "parent").replace("= public,", "= app,"))
     shop.owner.execute("SELECT outbox.capture('issues', shape => 'row')")
 
 
@@ -33,6 +33,12 @@ def visibility(shop: Shop):
 def test_issue_gets_an_event_when_it_becomes_private(shop: Shop, change):
     shop.writer.execute(change)
     assert visibility(shop) == {1: False}
+
+
+def test_writer_needs_no_privilege_on_the_parent_table(shop: Shop):
+    shop.owner.execute("REVOKE ALL ON projects FROM capture_writer")
+    shop.writer.execute("SET search_path = ''; INSERT INTO app.issues VALUES (2, 1)")
+    assert visibility(shop) == {2: True}
 
 
 def test_deleting_a_project_still_cascades(shop: Shop):

@@ -10,12 +10,19 @@ from relay.config.resolve import resolve_requests
 from relay.model.captures import CaptureDefinition
 from relay.model.destination import Destination
 from relay.operator.captures.payload_check import payload_warnings
-from relay.operator.captures.payload_check.payloads import CapturedTable
+from relay.operator.captures.payload_check.payloads import CapturedTable, Column
 from tests.support.markdown import snippet
 
-COLUMNS = {"id": "number", "public": "boolean", "title": "string", "code": "string", "gone_at": "string", "extra": None}
+
+def columns(**kinds):
+    return {name: Column(kind) for name, kind in kinds.items()}
+
+
+COLUMNS = columns(public="boolean", title="string", code="string", gone_at="timestamp", tags="array", extra=None)
+COLUMNS = {"id": Column("number", is_nullable=False), **COLUMNS}
+COLUMNS |= {"state": Column("string", labels=["draft", "live"]), "listed": Column("boolean", sources=["state"])}
 CAPTURE = CaptureDefinition("pages", "pages", ["id"], None, None, None, "row", None)
-USERS = CapturedTable(replace(CAPTURE, table="users", topic="users"), {"id": "number", "email": "string"})
+USERS = CapturedTable(replace(CAPTURE, table="users", topic="users"), columns(id="number", email="string"))
 
 PUBLIC, QUOTED = ({"path": "$.public", "eq": value} for value in (True, "true"))
 ROW_PUBLIC, TOTAL = {"path": "$.row.public", "eq": True}, {"path": "$.total", "gt": 100}
@@ -23,6 +30,7 @@ NO_GONE_AT = {"path": "$.gone_at", "exists": False}
 OLD_TITLE = {"body": {"was": "{$.old.title}"}}
 DELETE, PUT = ({"method": method, "path": "/{entity_id}"} for method in ("DELETE", "PUT"))
 CHANGE, SUPABASE = {"shape": "change"}, {"shape": "supabase"}
+BATCH_DELETE = {"path": "/delete-batch", "body": ["{entity_id}"]}
 MIXED = ["pages.*", "order.paid"]
 
 
@@ -62,12 +70,12 @@ MISTAKES = {
     "filter with other topics": ({"filter": PUBLIC, "topics": MIXED}, CHANGE, "is discarded: use $.row.public"),
     "filter that never discards": ({"filter": {"not": PUBLIC}}, CHANGE, "same result for every row: use $.row.public"),
     "filter typo with other topics": (
-        {"filter": {"not": {"path": "$.row.pubic", "eq": False}}, "topics": ["*"]}, CHANGE, "use $.row.public"),
+        {"filter": {"not": {"path": "$.row.pubic", "eq": False}}, "topics": ["*"]}, CHANGE, "mean $.row.public"),
     "filter for one of two tables": (
         {"filter": PUBLIC, "topics": ["pages.*", "users.*"]}, {}, 'users is discarded: correct the path (the columns'),
     "filter of wrong type": ({"filter": QUOTED}, {}, "true or false, without quotes"),
     "filter on unknown op": ({"filter": {"path": "$.op", "eq": "update"}}, CHANGE, "created, snapshot, updated"),
-    "filter with exists": ({"filter": NO_GONE_AT}, {}, "is discarded: use `eq: null`"),
+    "filter with exists": ({"filter": NO_GONE_AT}, {}, "discarded: replace `exists: false` with `eq: null`"),
     "quoted boolean": (when({"not": QUOTED}), {}, "true or false, without quotes"),
     "quoted number": (when({"path": "$.id", "gt": "5"}), {}, "a number, without quotes"),
     "unquoted string": (when({"path": "$.title", "eq": True}), {}, "in quotes"),
@@ -78,17 +86,17 @@ MISTAKES = {
     "when without record": (when(PUBLIC), SUPABASE, "use $.record.public"),
     "when with row": (when(ROW_PUBLIC), {}, "use $.public"),
     "when on old": (when({"path": "$.old.public", "eq": True}), CHANGE, "pages.created, some pages.updated events"),
-    "exists false": (when(NO_GONE_AT), {}, "every row of pages is deleted at the receiver: use `eq: null`"),
-    "exists true": (when({"path": "$.gone_at", "exists": True}), {}, "same result for every row: use `eq: null`"),
-    "exists without row": (when(NO_GONE_AT), CHANGE, "use $.row.gone_at"),
-    "exists in record": ({"filter": {"path": "$.record.gone_at", "exists": False}}, SUPABASE, "use `eq: null`"),
+    "exists false": (when(NO_GONE_AT), {}, "deleted at the receiver: replace `exists: false` with `eq: null`"),
+    "exists true": (when({"path": "$.gone_at", "exists": True}), {}, "with `eq: null`, and wrap that test in `not`"),
+    "exists without row": (when(NO_GONE_AT), CHANGE, "use $.row.gone_at; also replace `exists: false`"),
+    "exists in record": ({"filter": {"path": "$.record.gone_at", "exists": False}}, SUPABASE, "with `eq: null`"),
     "changed omits when": (when(PUBLIC), {"changed": ["title"]}, 'add "public" to `changed`'),
-    "misspelled field": (only("created", {"body": ["{$.row.titel}"]}), CHANGE, "use $.row.title"),
+    "misspelled field": (only("created", {"body": ["{$.row.titel}"]}), CHANGE, "did you mean $.row.title"),
     "key outside columns": (only("created", {"body": "{$.row.id}"}), {**CHANGE, "columns": ["title"]}, "use $.key.id"),
     "old in updates": (only("updated", OLD_TITLE), CHANGE, "some pages.updated events, so they become dead letters"),
     "old in inserts": (only("created", OLD_TITLE), CHANGE, "give it a default, as in {$.old.title|null}"),
     "old in shape row": (only("updated", OLD_TITLE), {}, 'capture the table with shape "change"'),
-    "record in deletes": (only("deleted", {"body": "{$.record.id}"}), SUPABASE, "missing from pages.deleted events"),
+    "record in deletes": (only("deleted", {"body": "{$.record.id}"}), SUPABASE, "which reads $.old_record.id"),
     "empty payload": (only("deleted", {"body": "{$.id|0}"}), {}, "pages.deleted has an empty payload"),
     "no tenant": (only("created", {"path": "/{tenant}"}), {}, "has no tenant column"),
     "columns omit key": (mirror(indexed("id")), {"columns": ["title"]}, 'add "id" to `columns`'),
@@ -96,10 +104,29 @@ MISTAKES = {
     "envelope as document": (mirror(indexed("id")), CHANGE, 'set body to ["{$.row}"]'),
     "other primaryKey": (mirror(indexed("code")), {}, 'set primaryKey to "id"'),
     "primaryKey in url": (mirror({"body": ["{$}"]}, url="https://a.example/?primaryKey=code"), {}, "set primaryKey"),
-    "part of the key": (mirror(indexed("id")), {"key": ["code", "id"]}, "by {entity_key_sha256} in both requests"),
+    "part of the key": (mirror(indexed("id")), {"key": ["code", "id"]}, "use {entity_key_sha256} as the id"),
     "composite key not sent": (mirror({"body": ["{$}"]}), {"key": ["code", "id"]}, "does not send that value"),
     "prefixed id": (mirror({"body": {"id": "page-{$.id}"}}), {}, "identifies them by page-{$.id}"),
     "other path field": (mirror({**PUT, "path": "/{entity_key}"}), {}, "identifies them by {entity_key}"),
+    "other primaryKey with POST": (mirror(indexed("code"), BATCH_DELETE), {}, 'set primaryKey to "id"'),
+    "other id in body": (mirror(indexed("id", {"id": "{$.code}"})), {}, "put {entity_id} in the field"),
+    "hash only in writes": (mirror(indexed("id", {"id": "{entity_key_sha256}"}), BATCH_DELETE), {}, "the same id"),
+    "two tables at one path": (
+        {"topics": ["*"], "requests": {"*": PUT, "pages.deleted": DELETE, "users.deleted": DELETE}}, {},
+        "pages, users"),
+    "false for a timestamp": (when({"path": "$.gone_at", "eq": False}), {}, "use `eq: null` to test for NULL"),
+    "quoted null": (when({"path": "$.gone_at", "eq": "null"}), {}, "use `eq: null` to test for NULL"),
+    "unknown enum label": (when({"path": "$.state", "eq": "life"}), {}, "use one of draft, live, null"),
+    "whole array": (when({"path": "$.tags", "eq": "a"}), {}, "compare one of its items"),
+    "null in NOT NULL": (when({"path": "$.id", "eq": None}), {}, "it is never NULL"),
+    "changed suggests a resync": (
+        when(PUBLIC), {"changed": ["title"]}, "`relay capture snapshot pages --destination search`"),
+    "filter on a mirror": (mirror(indexed("id"), BATCH_DELETE, filter=PUBLIC), {}, "move the condition to `when`"),
+    "when only for inserts": (
+        {"requests": {**mirror()["requests"], "pages.created": when(PUBLIC)["requests"]["pages.*"]}}, {},
+        "applies to only some writes"),
+    "deletes not subscribed": (
+        {**when(PUBLIC), "topics": ["pages.created", "pages.updated"]}, {}, "topics omits pages.deleted"),
     "delete sent as empty PUT": ({"requests": {"pages.*": PUT}}, {}, "sends pages.deleted as PUT, like an update"),
     "delete sent as row": ({"requests": {"*": indexed("id", "{$.row}")}}, CHANGE, "sends pages.deleted as POST"),
 }  # fmt: skip
@@ -154,6 +181,22 @@ CORRECT = {
     "file extension": (mirror({**PUT, "path": "/{entity_id}.json"}), {}),
     "delete by column": (
         mirror(indexed("code", "{$.row}"), {"path": "/delete-batch", "body": ["{$.row.code}"]}), CHANGE),
+    "date": (when({"path": "$.gone_at", "gt": "2020-01-01"}), {}),
+    "enum label": (when({"path": "$.state", "in": ["live", "planned"]}), {}),
+    "array item": (when({"path": "$.tags[0]", "eq": "a"}), {}),
+    "redundant null test": (when({"not": {"path": "$.id", "eq": None}}), {}),
+    "changed includes the source": (when({"path": "$.listed", "eq": True}), {"changed": ["state"]}),
+    "when chooses a channel": (
+        only("updated", {"when": PUBLIC, "path": "/a", "otherwise": {"path": "/b"}}), {"changed": ["title"]}),
+    "when chooses by op": ({"requests": {"*": {**DELETE, "when": {"path": "$.op", "eq": "deleted"}, "otherwise": PUT}}},
+                           CHANGE),
+    "mirror filtered by key": (mirror(filter={"path": "$.key.id", "lt": 7}), CHANGE),
+    "mirror filtered by tenant": (
+        mirror(filter={"path": "$.code", "eq": "a"}), {"tenant": "code", "columns": ["id", "code"]}),
+    "mirror filtered by op": (mirror(filter={"not": {"path": "$.op", "eq": "snapshot"}}), CHANGE),
+    "cache purge": ({"topics": ["pages.updated", "pages.deleted"], "requests": {"*": DELETE}}, {}),
+    "documented filter": (yaml.safe_load(snippet("docs/produce/triggers.md", "only-created")),
+                          {**CHANGE, "topic": "orders"}),
     "delete sent with op": ({"requests": {"pages.*": PUT}}, CHANGE),
 }  # fmt: skip
 
@@ -170,7 +213,7 @@ def test_correct_configuration_gets_no_warning(settings, options):
 
 
 def test_control_characters_in_a_column_name_are_escaped():
-    table = CapturedTable(CAPTURE, {"id": "number", "a\x1b[2J\x9b": "string"})
+    table = CapturedTable(CAPTURE, columns(**{"id": "number", "a\x1b[2J\x9b": "string"}))
     [warning] = check(when(TOTAL), [table])
     assert warning.isprintable()
 
@@ -189,6 +232,6 @@ def test_control_characters_in_a_column_name_are_escaped():
 def test_documented_configuration_gets_no_warning(page, name, topic, options):
     written = yaml.safe_load(snippet(f"docs/{page}.md", name))
     requests = [*written.get("destinations", {"": written}).values()][-1]["requests"]
-    columns = {"id": "number", "team": "number", "number": "number", "title": "string", "is_public": "boolean"}
-    table = CapturedTable(replace(CAPTURE, topic=topic, **options), columns)
+    known = columns(id="number", team="number", number="number", title="string", is_public="boolean")
+    table = CapturedTable(replace(CAPTURE, topic=topic, **options), known)
     assert check({"topics": [f"{topic}.*"], "requests": requests}, [table]) == []

@@ -7,12 +7,13 @@ compare one kind of setting with that structure:
     fields      the values that a request needs, without which its job becomes a dead letter
     documents   how writes and deletes identify a row
     entries     which entry of `requests` handles each topic
+    stale_rows  changes that a receiver with a copy of the table would miss
 """
 
 from collections.abc import Sequence
 
 from relay.model.destination import Destination
-from relay.operator.captures.payload_check import conditions, documents, entries, fields
+from relay.operator.captures.payload_check import conditions, documents, entries, fields, stale_rows
 from relay.operator.captures.payload_check.payloads import CapturedTable
 from relay.operator.captures.payload_check.subscriptions import find_subscriptions
 from relay.text.escaping import printable
@@ -24,10 +25,12 @@ def payload_warnings(destination: Destination, tables: Sequence[CapturedTable]) 
     warnings = [
         *conditions.check_filter(destination, subscriptions),
         *conditions.check_when(destination, subscriptions),
+        *stale_rows.check_filtered_rows(destination, subscriptions),
+        *documents.check_shared_ids(subscriptions),
     ]
     for subscription in subscriptions:
         warnings += entries.check_entries(subscription, tables)
         warnings += fields.check_fields(subscription)
-        warnings += conditions.check_changed(subscription)
+        warnings += stale_rows.check_stale_rows(subscription)
         warnings += documents.check_documents(subscription)
     return [printable(f"destinations.{destination.name}.{warning}") for warning in dict.fromkeys(warnings)]

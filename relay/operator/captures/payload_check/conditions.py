@@ -9,11 +9,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from relay.model.destination import Destination
-from relay.model.filter import Exists, JsonPath, Junction, Predicate
+from relay.model.filter import Exists, JsonPath, Junction, OneOf, Predicate
 from relay.operator.captures.payload_check import corrections
 from relay.operator.captures.payload_check.evaluation import ValueTest, can_accept, can_match, path_tests
 from relay.operator.captures.payload_check.payloads import Payload, Value
-from relay.operator.captures.payload_check.subscriptions import Subscription, is_table_pattern
+from relay.operator.captures.payload_check.subscriptions import (
+    Subscription,
+    has_other_topics,
+    is_delete,
+    is_table_pattern,
+)
 from relay.rules.matching.json_path import format_path
 from relay.text.counts import join_names
 
@@ -21,6 +26,9 @@ _TYPE_FIXES = {
     "boolean": "use eq with true or false, without quotes",
     "number": "compare it with a number, without quotes",
     "string": "put the value in quotes",
+    "timestamp": "use `eq: null` to test for NULL, or compare it with an ISO 8601 string",
+    "array": "compare one of its items instead",
+    "object": "compare one of its members instead",
 }
 
 
@@ -46,12 +54,17 @@ class _Setting:
 
 @dataclass(frozen=True, slots=True)
 class _Mistake:
-    """A test of `path` that ignores the row's values. `is_certain` is false if another topic could explain it."""
+    """A test of `path` that ignores the row's values.
+
+    `is_certain` is false if another topic could explain the test. `may_be_harmless` is true if the test could be merely
+    redundant, like a NULL test of a NOT NULL column.
+    """
 
     path: JsonPath
     cause: str
     fix: str
     is_certain: bool = False
+    may_be_harmless: bool = False
 
 
 def check_filter(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[str]:
@@ -59,8 +72,8 @@ def check_filter(destination: Destination, subscriptions: Sequence[Subscription]
     if destination.filter is None:
         return
     predicate = destination.filter.predicate
-    has_other_topics = _has_other_topics(destination, subscriptions) or _may_share_prefix(predicate, subscriptions)
-    setting = _Setting("filter", predicate, "every job of {} is discarded", has_other_topics, is_strict=False)
+    is_shared = has_other_topics(destination, subscriptions) or _may_share_prefix(predicate, subscriptions)
+    setting = _Setting("filter", predicate, "every job of {} is discarded", is_shared, is_strict=False)
     yield from _check(setting, [(each, each.payloads) for each in subscriptions])
 
 
@@ -69,39 +82,11 @@ def check_when(destination: Destination, subscriptions: Sequence[Subscription]) 
     for entry in destination.requests:
         if entry.when is None or entry.otherwise is None:
             continue
-        loss = "every row of {} is deleted at the receiver" if entry.otherwise.method == "DELETE" else None
+        loss = "every row of {} is deleted at the receiver" if is_delete(entry.otherwise) else None
         is_shared = not any(is_table_pattern(entry.topic, each.table) for each in subscriptions)
-        has_other_topics = is_shared and _has_other_topics(destination, subscriptions)
-        setting = _Setting(f"requests.{entry.topic}.when", entry.when.predicate, loss, has_other_topics, is_strict=True)
+        is_shared = is_shared and has_other_topics(destination, subscriptions)
+        setting = _Setting(f"requests.{entry.topic}.when", entry.when.predicate, loss, is_shared, is_strict=True)
         yield from _check(setting, [(each, each.payloads_handled_by(entry)) for each in subscriptions])
-
-
-def check_changed(subscription: Subscription) -> Iterator[str]:
-    """Yields a warning if an update can change the result of `when` without producing an event."""
-    table = subscription.table
-    if table.capture.changed is None:
-        return
-    for payload in subscription.sent_payloads():
-        entry = subscription.entry(payload)
-        if payload.event != "updated" or entry.when is None or entry.otherwise is None:
-            continue
-        # Two POSTs to the same URL are variants of a notification, so the receiver has no copy that could go stale.
-        if {(each.method, each.path) for each in entry.branches.values()} == {("POST", entry.path)}:
-            continue
-        values = (payload.find(test.path) for test in path_tests(entry.when.predicate))
-        read = {value.column for value in values if value and value.column}
-        if omitted := sorted(read - {*table.capture.changed, *table.identity_columns}):
-            names = corrections.quote_columns(omitted)
-            yield (
-                f"requests.{entry.topic}.when reads {names}, which the capture of {table.name} omits from `changed`, "
-                f"so a row that stops matching stays at the receiver: add {names} to `changed`"
-            )
-
-
-def _has_other_topics(destination: Destination, subscriptions: Sequence[Subscription]) -> bool:
-    return any(
-        not any(is_table_pattern(pattern, each.table) for each in subscriptions) for pattern in destination.topics
-    )
 
 
 def _may_share_prefix(predicate: Predicate, subscriptions: Sequence[Subscription]) -> bool:
@@ -124,9 +109,11 @@ def _check(setting: _Setting, received: Sequence[tuple[Subscription, Sequence[Pa
         if setting.loss and subscription.is_explicit and all(setting.rejects(payload) for payload in payloads):
             for mistake in _find_mistakes(setting, payloads):
                 reported.add(mistake.path)
-                yield f"{setting.key} {mistake.cause}, so {setting.loss.format(subscription.table.name)}: {mistake.fix}"
+                fix = f"{mistake.fix}; {subscription.resync_advice}" if setting.is_strict else mistake.fix
+                yield f"{setting.key} {mistake.cause}, so {setting.loss.format(subscription.table.name)}: {fix}"
     for mistake in _find_mistakes(setting, everything):
-        if mistake.path not in reported and (mistake.is_certain or not setting.has_other_topics):
+        is_explained = mistake.may_be_harmless or (setting.has_other_topics and not mistake.is_certain)
+        if mistake.path not in reported and not is_explained:
             yield f"{setting.key} {mistake.cause}, so that test has the same result for every row: {mistake.fix}"
 
 
@@ -139,39 +126,51 @@ def _find_mistakes(setting: _Setting, payloads: Sequence[Payload]) -> Iterator[_
         comparisons = [test for test in tests if not isinstance(test, Exists)]
         if not found:
             if not (comparisons and setting.is_strict):
-                yield _missing_path(path, payloads)
+                yield _missing_path(tests[0], payloads)
         # A condition may accept two types on purpose, for example while a column's type changes.
         elif comparisons and not any(can_accept(test, value) for test in comparisons for _, value in found):
-            yield _wrong_value(path, found)
+            yield _wrong_value(comparisons[0], found)
         elif not comparisons and _is_permanent_column(path, payloads):
             cause = f"tests {format_path(path)} with `exists`, but a column of {found[0][0].table.name} always exists"
-            yield _Mistake(path, f"{cause}, even if it is NULL", "use `eq: null` to test for NULL")
+            yield _Mistake(path, f"{cause}, even if it is NULL", _null_test_fix(tests[0]))
 
 
-def _missing_path(path: JsonPath, payloads: Sequence[Payload]) -> _Mistake:
+def _null_test_fix(test: Exists | ValueTest) -> str:
+    if isinstance(test, Exists) and test.wanted:
+        return "replace `exists: true` with `eq: null`, and wrap that test in `not`"
+    return "replace `exists: false` with `eq: null`"
+
+
+def _missing_path(test: Exists | ValueTest, payloads: Sequence[Payload]) -> _Mistake:
+    path = test.path
     table = next((each.table for each in payloads if corrections.find_correction(path, each.table)), None)
     is_certain = table is not None and corrections.is_wrapped(path)
     table = table or payloads[0].table
     if corrections.is_in_any_payload(path, table):
         topics = join_names([payload.topic for payload in payloads])
         return _Mistake(path, f"reads {format_path(path)}, which is not in {topics} events", "remove that test")
-    cause = f"reads {format_path(path)}, {corrections.describe_missing(table)}"
-    return _Mistake(path, cause, corrections.suggest_fix(path, table), is_certain)
+    fix = corrections.suggest_fix(path, table)
+    # With only the path corrected, `exists` would be the next mistake, and could then delete every document.
+    if isinstance(test, Exists) and corrections.find_column(path, table) and path[:1] != ("old",):
+        fix += f"; also {_null_test_fix(test)}, because a column exists even if it is NULL"
+    return _Mistake(path, f"reads {format_path(path)}, {corrections.describe_missing(table)}", fix, is_certain)
 
 
-def _wrong_value(path: JsonPath, found: Sequence[tuple[Payload, Value]]) -> _Mistake:
-    payload, value = next((each for each in found if each[1].json_type != "null"), found[0])
+def _wrong_value(test: ValueTest, found: Sequence[tuple[Payload, Value]]) -> _Mistake:
+    payload, value = next((each for each in found if each[1].kind != "null"), found[0])
+    path, compares = test.path, f"compares {format_path(test.path)} with"
+    if isinstance(test, OneOf) and test.others == {None} and not test.numbers:
+        cause = f"{compares} null, but it is never NULL in {payload.table.name}"
+        return _Mistake(path, cause, "compare it with a value", may_be_harmless=True)
     if value.choices:
         choices = dict.fromkeys(choice or "null" for _, each in found for choice in each.choices)
-        cause = f"compares {format_path(path)} with a value that these events of {payload.table.name} never have"
-        return _Mistake(path, cause, f"use one of {', '.join(choices)}")
-    article = "an" if value.json_type == "object" else "a"
+        cause = f"{compares} a value that it never has in these events of {payload.table.name}"
+        return _Mistake(path, cause, f"use one of {join_names(list(choices), 50)}", corrections.is_wrapped(path))
+    article = "an" if value.kind in ("object", "array") else "a"
     cause = (
-        f"compares {format_path(path)} with a value of the wrong type. It is {article} {value.json_type} in the "
-        f"payloads of {payload.table.name}"
+        f"{compares} a value of the wrong type. It is {article} {value.kind} in the payloads of {payload.table.name}"
     )
-    fix = _TYPE_FIXES.get(str(value.json_type), "compare one of its members instead")
-    return _Mistake(path, cause, fix, corrections.is_wrapped(path))
+    return _Mistake(path, cause, _TYPE_FIXES[str(value.kind)], corrections.is_wrapped(path))
 
 
 def _is_permanent_column(path: JsonPath, payloads: Sequence[Payload]) -> bool:

@@ -11,8 +11,14 @@ from relay.text.counts import join_names
 # The paths of the current and the previous column values in each shape.
 _ROW_PATHS: dict[str, JsonPath] = {"change": ("row",), "supabase": ("record",), "row": (), "key": ()}
 _OLD_PATHS: dict[str, JsonPath] = {"change": ("old",), "supabase": ("old_record",)}
+_MAX_COLUMNS_SHOWN = 50
 _OLD_KEYS = ("old", "old_record")
 _WRAPPER_KEYS = ("row", "record", "new", "key", *_OLD_KEYS)
+
+
+def find_column(path: JsonPath, table: CapturedTable) -> str | None:
+    """Returns the column that a path names, whether or not the path suits the capture's shape."""
+    return next((name for name in table.columns if (path[1:] if is_wrapped(path) else path) == (name,)), None)
 
 
 def is_wrapped(path: JsonPath) -> bool:
@@ -32,7 +38,7 @@ def describe_missing(table: CapturedTable) -> str:
 
 def suggest_fix(path: JsonPath, table: CapturedTable) -> str:
     """Returns the most specific correction for a missing path."""
-    return find_correction(path, table) or f"correct the path (the columns are {_column_names(table)})"
+    return find_correction(path, table) or f"correct the path (the columns are {quote_columns(_sent_columns(table))})"
 
 
 def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
@@ -44,8 +50,11 @@ def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
     rest = path[1:] if is_wrapped(path) else path
     if not rest:
         return f"use {format_path(prefix)}"
-    columns = difflib.get_close_matches(str(rest[0]), table.column_types, n=1, cutoff=0.75)
-    return _column_correction(path, prefix, (*columns, *rest[1:]), table) if columns else None
+    if rest[0] in table.columns:
+        return _column_correction(path, prefix, rest, table)
+    # A similar name is only a guess, and can even mean the opposite, as in `is_published` and `is_unpublished`.
+    similar = difflib.get_close_matches(str(rest[0]), _sent_columns(table), n=1, cutoff=0.75)
+    return f"correct the path (did you mean {format_path((*prefix, *similar, *rest[1:]))}?)" if similar else None
 
 
 def _column_correction(written: JsonPath, prefix: JsonPath, in_row: JsonPath, table: CapturedTable) -> str | None:
@@ -64,9 +73,9 @@ def _column_correction(written: JsonPath, prefix: JsonPath, in_row: JsonPath, ta
 
 def quote_columns(names: list[str]) -> str:
     """Returns column names in double quotes, separated by commas."""
-    return join_names([json.dumps(name, ensure_ascii=False) for name in names])
+    return join_names([json.dumps(name, ensure_ascii=False) for name in names], _MAX_COLUMNS_SHOWN)
 
 
-def _column_names(table: CapturedTable) -> str:
+def _sent_columns(table: CapturedTable) -> list[str]:
     capture = table.capture
-    return quote_columns(capture.key if capture.shape == "key" else list(capture.columns or table.column_types))
+    return capture.key if capture.shape == "key" else list(capture.columns or table.columns)

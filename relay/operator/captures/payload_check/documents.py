@@ -6,7 +6,9 @@ templates, in which `{entity_id}` also stands for the table's primary key column
 """
 
 import json
-from collections.abc import Iterator
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from urllib.parse import parse_qs, unquote
 
 from relay.model.body import BodyField
@@ -14,10 +16,12 @@ from relay.model.filter import JsonPath
 from relay.operator.captures.payload_check.corrections import quote_columns
 from relay.operator.captures.payload_check.payloads import Payload, Value
 from relay.operator.captures.payload_check.subscriptions import Request, Subscription
-from relay.rules.matching.json_path import format_path
+from relay.rules.matching.json_path import format_path, parse_path
 from relay.rules.requests.body_syntax import parse_body
 from relay.rules.requests.method_and_path import append_path, field_names
+from relay.text.counts import join_names
 
+_PATH_FIELD = re.compile(r"\{(\$[^{}|]*)\}")
 _ENTITY_FIELDS = ("entity_id", "entity_key", "entity_key_sha256")
 _GUIDE = "docs/produce/mirroring.md#document-ids"
 
@@ -25,14 +29,14 @@ _GUIDE = "docs/produce/mirroring.md#document-ids"
 def check_documents(subscription: Subscription) -> Iterator[str]:
     """Yields at most one warning for each request that writes one of the table's rows."""
     requests = list(subscription.requests())
-    deletes = [each for each in requests if each.template.method == "DELETE"]
+    deletes = [each for each in requests if each.is_delete]
     for write in requests:
-        if write.template.method == "DELETE" or write.payload.event == "deleted" or _is_unrenderable(write):
+        if write.is_delete or write.payload.event == "deleted" or _is_unrenderable(write):
             continue
         query = append_path(subscription.destination.url, write.template.path).partition("?")[2]
         primary_key = parse_qs(query).get("primaryKey", [None])[-1]
         warnings = (
-            _omitted_key_warning(write, is_mirrored=bool(deletes)),
+            _omitted_key_warning(write, primary_key, is_mirrored=bool(deletes)),
             _absent_id_warning(write, primary_key) if primary_key else None,
             *(_other_id_warning(write, primary_key, delete) for delete in deletes),
         )
@@ -40,27 +44,44 @@ def check_documents(subscription: Subscription) -> Iterator[str]:
             yield warning
 
 
+def check_shared_ids(subscriptions: Sequence[Subscription]) -> Iterator[str]:
+    """Yields a warning if two tables with numeric primary keys write and delete documents at the same path."""
+    tables_by_path = defaultdict[str, list[str]](list)
+    for subscription in subscriptions:
+        table = subscription.table
+        kinds = [table.columns[name].kind for name in table.capture.key if name in table.columns]
+        deletes = [each.template for each in subscription.requests() if each.template.method == "DELETE"]
+        for path in {template.path for template in deletes} if subscription.is_mirror and kinds == ["number"] else ():
+            if "{entity_id}" in path and "{entity_key}" not in path:
+                tables_by_path[path].append(table.name)
+    for path, names in sorted(tables_by_path.items()):
+        if len(names) > 1:
+            yield (
+                f"requests uses the path {path} for {join_names(names)}, so rows with equal primary keys overwrite and "
+                "delete each other's documents: use a separate path per table, or use {entity_key}"
+            )
+
+
 def _is_unrenderable(write: Request) -> bool:
     """Whether the body requires a path that does not exist. `fields` reports that mistake."""
     return any(field.path and not field.default and not write.payload.find(field.path) for field in _body_fields(write))
 
 
-def _omitted_key_warning(write: Request, *, is_mirrored: bool) -> str | None:
+def _omitted_key_warning(write: Request, primary_key: str | None, *, is_mirrored: bool) -> str | None:
     table, capture = write.payload.table, write.payload.table.capture
     omitted = [name for name in capture.key if name not in (capture.columns or capture.key)]
     if not omitted or _entity_field(write):
         return None
     # A message that only mentions a few columns, such as a chat notification, does not need to identify its row.
-    if not (is_mirrored or any(value.json_type == "object" for value in _sent_values(write))):
+    if not (is_mirrored or any(value.kind == "object" for value in _sent_values(write))):
         return None
     known = {*_sent_columns(write), capture.tenant}  # the tenant is also sent in a header
     if any(known.issuperset(key) for key in (capture.key, *table.unique_keys)):
         return None
-    names = quote_columns(omitted)
+    alternative = "" if primary_key else ", or put {entity_id} in the request's path, query or body"
     return (
         f"{write.key} sends rows of {table.name} without their primary key, which the capture's `columns` omits, so "
-        f"the receiver cannot identify them: add {names} to `columns`, or put {{entity_id}} in the request's path, "
-        "query or body"
+        f"the receiver cannot identify them: add {quote_columns(omitted)} to `columns`{alternative}"
     )
 
 
@@ -68,7 +89,11 @@ def _absent_id_warning(write: Request, primary_key: str) -> str | None:
     if not _is_object(write) or _document_field(write, primary_key) is not None:
         return None
     row_path = {"change": "$.row", "supabase": "$.record"}.get(write.payload.table.capture.shape)
-    fix = f'set body to ["{{{row_path}}}"]' if row_path and _document(write) == "{$}" else _primary_key_fix(write)
+    fix = (
+        f'set body to ["{{{row_path}}}"]'
+        if row_path and _document(write) == "{$}"
+        else _primary_key_fix(write, primary_key)
+    )
     return (
         f"{write.key} sets primaryKey to {quote_columns([primary_key])}, but the documents of "
         f"{write.payload.table.name} have no such field, so the receiver cannot identify them: {fix}"
@@ -76,14 +101,17 @@ def _absent_id_warning(write: Request, primary_key: str) -> str | None:
 
 
 def _other_id_warning(write: Request, primary_key: str | None, delete: Request) -> str | None:
-    deleted_id = _path_id(delete) or _entity_field(delete)
+    deleted_id = _path_id(delete) or _body_id(delete) or _entity_field(delete)
     if deleted_id is None:
         return None
     capture, fix = write.payload.table.capture, f"use the same id in both requests ({_GUIDE})"
     expected = _expand(deleted_id, delete.payload)
     if primary_key and (written_id := _document_field(write, primary_key)):
         is_same = _expand(written_id, write.payload) == expected
-        written_id, fix = f"{written_id} (primaryKey)", _primary_key_fix(write) if "{$" in written_id else fix
+        fix = _primary_key_fix(write, primary_key) if "{$" in written_id and "{entity_" in deleted_id else fix
+        written_id += " (primaryKey)"
+    elif "{entity_" not in deleted_id:
+        return None  # the delete uses a column, and nothing says which field the receiver takes as the id
     elif written_id := _path_id(write):
         # Literal text can differ legitimately, as in `42.json` and `42`.
         fields = field_names(written_id if _path_id(delete) else str(_entity_field(write)))
@@ -98,17 +126,16 @@ def _other_id_warning(write: Request, primary_key: str | None, delete: Request) 
         return None
     writes = f"identifies them by {written_id}" if written_id else "does not send that value"
     return (
-        f"{delete.key} deletes documents by {deleted_id}, which comes from the primary key of {capture.table} "
-        f"({quote_columns(capture.key)}), but {write.key} {writes}, so deletes miss their documents or remove others: "
-        f"{fix}"
+        f"{delete.key} deletes documents of {capture.table} (primary key {quote_columns(capture.key)}) by "
+        f"{deleted_id}, but {write.key} {writes}, so deletes miss their documents or remove others: {fix}"
     )
 
 
-def _primary_key_fix(write: Request) -> str:
+def _primary_key_fix(write: Request, primary_key: str) -> str:
     key = write.payload.table.capture.key
     if len(key) > 1:
-        return f"identify documents by {{entity_key_sha256}} in both requests ({_GUIDE})"
-    if _document_field(write, key[0]):
+        return f"use {{entity_key_sha256}} as the id, and send it in the body of a POST to delete ({_GUIDE})"
+    if key != [primary_key] and _document_field(write, key[0]):
         return f"set primaryKey to {quote_columns(key)}, and rebuild the index ({_GUIDE})"
     return f"put {{entity_id}} in the field that primaryKey names ({_GUIDE})"
 
@@ -128,6 +155,16 @@ def _path_id(request: Request) -> str | None:
     """Returns the last path segment that contains the entity key."""
     segments = request.template.path.partition("?")[0].split("/")
     return next((unquote(each) for each in reversed(segments) if set(field_names(each)) & {*_ENTITY_FIELDS}), None)
+
+
+def _body_id(request: Request) -> str | None:
+    """Returns the template of a body that is nothing but an id, or a list of one id."""
+    document = _document(request)
+    return (
+        document
+        if isinstance(document, str) and _body_fields(request) and not _is_object(request) and request.template.body
+        else None
+    )
 
 
 def _sent_values(request: Request) -> list[Value]:
@@ -153,7 +190,7 @@ def _is_object(request: Request) -> bool:
     document = _document(request)
     path = _whole_value_path(document)
     value = None if path is None else request.payload.find(path)
-    return isinstance(document, dict) or (value is not None and value.json_type == "object")
+    return isinstance(document, dict) or (value is not None and value.kind == "object")
 
 
 def _document_field(request: Request, name: str) -> str | None:
@@ -178,10 +215,11 @@ def _whole_value_path(node: object) -> JsonPath | None:
 def _expand(template: str, payload: Payload) -> str:
     """Rewrites an id template so that templates with the same result are equal."""
     capture = payload.table.capture
-    template = template.replace("{entity_key}", f"{capture.topic}:{{entity_id}}")
-    if len(capture.key) == 1:
-        for prefix in ((), ("row",), ("key",), ("record",), ("old_record",)):
-            path = (*prefix, *capture.key)
-            if payload.find(path):
-                template = template.replace(f"{{{format_path(path)}}}", "{entity_id}")
-    return template
+
+    def name_column(field: re.Match[str]) -> str:
+        value = payload.find(parse_path(field[1], 0)[0])
+        if value is None or value.column is None or value.presence != "always":
+            return field[0]
+        return "{entity_id}" if [value.column] == capture.key else f"{{column {value.column}}}"
+
+    return _PATH_FIELD.sub(name_column, template.replace("{entity_key}", f"{capture.topic}:{{entity_id}}"))

@@ -26,8 +26,8 @@ def _check_unused_entries(subscription: Subscription, tables: Sequence[CapturedT
         if without_entry and pattern.startswith(f"{table.capture.topic}.") and not is_used:
             sent = join_names([f"{each.topic} as {subscription.entry(each).method}" for each in without_entry])
             yield (
-                f"requests.{pattern} matches no topic of the captured table {table.name}, so it sends {sent}: correct "
-                "the entry's topic, or add that topic to `topics` if your application sends it"
+                f"requests.{pattern} matches no topic of the captured table {table.name}, so the relay sends {sent}: "
+                "correct the entry's topic, or add that topic to `topics` if your application sends it"
             )
 
 
@@ -37,7 +37,8 @@ def _check_delete_entry(subscription: Subscription) -> Iterator[str]:
         if payload.event != "deleted":
             continue
         is_shared = entry.topic != payload.topic
-        if entry.when and (payload.root is None or (is_shared and entry.may_delete)):
+        may_write = any(not each.is_delete for each in subscription.requests() if each.payload is payload)
+        if entry.when and (payload.root is None or (is_shared and entry.may_delete and may_write)):
             result = (
                 "so a deleted row can stay at the receiver"
                 if payload.root
@@ -61,4 +62,4 @@ def _stores_deleted_row(entry: RequestTemplate, payload: Payload) -> bool:
     if entry.body is None:
         return payload.root is None
     names = set(required_fields(entry.body))
-    return "$.row" in names and not names & {"$.op", "topic"}
+    return bool(names & {"$.row", "$.record"}) and not names & {"$.op", "$.type", "topic"}

@@ -1,5 +1,6 @@
 """Evaluates conditions on the structure of a payload, to find the results that its jobs can produce."""
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from decimal import Decimal
@@ -13,6 +14,7 @@ ValueTest = OneOf | Comparison | Prefix
 
 # to_jsonb encodes these numeric values as JSON strings.
 _NOT_FINITE = frozenset({"NaN", "Infinity", "-Infinity"})
+_TIME_START = re.compile(r"[0-9]|-?infinity|$")
 
 
 def can_match(predicate: Predicate, payload: Payload, *, without: JsonPath | None = None) -> bool:
@@ -48,19 +50,23 @@ def _test_results(test: Exists | ValueTest, value: Value | None) -> set[bool]:
         return {test.wanted} if value.presence == "always" else {True, False}
     if value.choices:
         return {matches_predicate(replace(test, path=()), choice) for choice in value.choices}
-    return {True, False} if _accepts_type(test, value.json_type) else {False}
+    return {True, False} if any(_can_match_operand(operand, value) for operand in _operands(test)) else {False}
 
 
-def _accepts_type(test: ValueTest, json_type: str | None) -> bool:
-    operands: list[object]
+def _operands(test: ValueTest) -> list[Decimal | str | bool | None]:
     if isinstance(test, OneOf):
-        operands = [*test.numbers, *(test.others - {None})]
-    else:
-        operands = [test.start if isinstance(test, Prefix) else test.bound]
-    if json_type is None or not operands:  # any column can be compared with null
+        return [*test.numbers, *test.others]
+    return [test.start if isinstance(test, Prefix) else test.bound]
+
+
+def _can_match_operand(operand: Decimal | str | bool | None, value: Value) -> bool:  # noqa: FBT001
+    if value.kind is None:
         return True
-    if json_type == "number":
-        return any(isinstance(operand, Decimal) or operand in _NOT_FINITE for operand in operands)
-    if json_type == "string":  # a numeric string also matches as a number
-        return any(not isinstance(operand, bool) for operand in operands)
-    return json_type == "boolean" and any(isinstance(operand, bool) for operand in operands)
+    if operand is None:
+        return value.is_nullable
+    if isinstance(operand, bool):
+        return value.kind == "boolean"
+    if isinstance(operand, Decimal):
+        return value.kind in ("number", "string")  # a numeric string also matches as a number
+    is_time = value.kind == "timestamp" and _TIME_START.match(operand) is not None
+    return value.kind == "string" or is_time or (value.kind == "number" and operand in _NOT_FINITE)

@@ -59,7 +59,10 @@ def _missing_path_warning(required: _RequiredPath, topics: list[str], table: Cap
         fix = corrections.suggest_fix(required.path, table)
         return f"{use}, {corrections.describe_missing(table)}, so these jobs become dead letters: {fix}"
     fix = "test it only with `exists`" if required.is_condition else f"give it a default, as in {{{path}|null}}"
-    if not any(topic.startswith("some ") for topic in topics):
+    if required.path[0] == "record":
+        deleted_path = format_path(("old_record", *required.path[1:]))
+        fix = f"add an entry to `requests` for these events, which reads {deleted_path}"
+    elif not any(topic.startswith("some ") for topic in topics):
         fix += ", or add an entry to `requests` for these events"
     return f"{use}, which is missing from {join_names(topics)} events, so they become dead letters: {fix}"
 

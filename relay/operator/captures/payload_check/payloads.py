@@ -12,14 +12,21 @@ _SUPABASE_TYPES = {"created": "INSERT", "updated": "UPDATE", "deleted": "DELETE"
 
 
 @dataclass(frozen=True, slots=True)
-class CapturedTable:
-    """A capture, with its table's columns and the columns of each unique index.
+class Column:
+    """A column of a captured table. capture_columns.sql describes the fields."""
 
-    `column_types` maps each column name to the JSON type of its non-null values, or to None if the type is unknown.
-    """
+    kind: str | None
+    is_nullable: bool = True
+    labels: Sequence[str] = ()
+    sources: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class CapturedTable:
+    """A capture, with its table's columns by name, and the columns of each unique index."""
 
     capture: CaptureDefinition
-    column_types: Mapping[str, str | None]
+    columns: Mapping[str, Column]
     unique_keys: Sequence[Sequence[str]] = ()
 
     @property
@@ -42,23 +49,24 @@ class CapturedTable:
 class Value:
     """What is known about the value at one path of a payload.
 
-    `json_type` is None if the type is unknown. `column` is the column that the value comes from, and `choices` lists
-    all possible values if the capture itself chooses them. `presence` is "unknown" for a value inside a column, such as
-    a key of a `jsonb` column.
+    `kind` is a JSON type, "timestamp" for a string that is a date or time, or None if the type is unknown. `column` is
+    the column that the value comes from, and `choices` lists all possible values if they are known. `presence` is
+    "unknown" for a value inside a column, such as a key of a `jsonb` column.
     """
 
-    json_type: str | None
+    kind: str | None
     members: Mapping[str, "Value"] = field(default_factory=dict)
     column: str | None = None
     choices: tuple[str | None, ...] = ()
+    is_nullable: bool = True
     presence: Literal["always", "sometimes", "unknown"] = "always"
 
     def find(self, path: JsonPath) -> "Value | None":
         """Returns the value at a path below this value, or None if no payload contains that path."""
         if not path:
             return self
-        if self.json_type is None:
-            return replace(self, presence="unknown") if self.presence == "always" else self
+        if self.kind is None or (self.kind == "array" and isinstance(path[0], int)):
+            return Value(None, column=self.column, presence="sometimes" if self.presence == "sometimes" else "unknown")
         member = self.members.get(path[0]) if isinstance(path[0], str) else None
         return member and member.find(path[1:])
 
@@ -88,7 +96,7 @@ def derive_payloads(table: CapturedTable) -> list[Payload]:
 
 def _root(table: CapturedTable, event: str) -> Value | None:
     capture = table.capture
-    row, key = _columns(table, capture.columns or table.column_types), _columns(table, capture.key)
+    row, key = _columns(table, capture.columns or table.columns), _columns(table, capture.key)
     if capture.shape == "row":
         return None if event == "deleted" else row
     if capture.shape == "key":
@@ -113,10 +121,14 @@ def _root(table: CapturedTable, event: str) -> Value | None:
 
 
 def _columns(table: CapturedTable, names: Iterable[str]) -> Value:
-    as_text = table.capture.as_text or ()
-    types = {name: table.column_types[name] for name in names if name in table.column_types}
-    types |= {name: "string" for name in as_text if types.get(name) == "number"}
-    return Value("object", {name: Value(json_type, column=name) for name, json_type in types.items()})
+    return Value("object", {name: _column_value(table, name) for name in names if name in table.columns})
+
+
+def _column_value(table: CapturedTable, name: str) -> Value:
+    column = table.columns[name]
+    kind = "string" if column.kind == "number" and name in (table.capture.as_text or ()) else column.kind
+    choices = (*column.labels, None) if column.labels and column.is_nullable else tuple(column.labels)
+    return Value(kind, column=name, choices=choices, is_nullable=column.is_nullable)
 
 
 def _previous_values(table: CapturedTable, row: Value) -> Value:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from relay.captures.explanation import snapshot_command
 from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import JsonPath, Junction, Predicate
 from relay.operator.captures.payload_check.evaluation import can_match
@@ -15,14 +16,18 @@ from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, find_template
 class Request:
     """A request that the jobs of one topic cause if their payload matches `condition`.
 
-    `key` names the request's settings in the configuration, such as `requests.pages.*.otherwise`. It is `url` for the
-    default request.
+    `key` names the request's settings in the configuration, such as `requests.pages.*.otherwise`.
     """
 
     key: str
     template: RequestTemplate
     payload: Payload
     condition: Predicate
+
+    @property
+    def is_delete(self) -> bool:
+        """Whether the request deletes a document."""
+        return is_delete(self.template)
 
     def is_possible_without(self, path: JsonPath) -> bool:
         """Whether a job can cause this request although its payload lacks `path`."""
@@ -41,6 +46,16 @@ class Subscription:
     def is_explicit(self) -> bool:
         """Whether the destination's `topics` names the table, rather than matching it with a pattern such as `*`."""
         return any(is_table_pattern(pattern, self.table) for pattern in self.destination.topics)
+
+    @property
+    def is_mirror(self) -> bool:
+        """Whether the receiver seems to keep a copy of the table, because it gets both writes and deletes."""
+        return {request.is_delete for request in self.requests()} == {True, False}
+
+    @property
+    def resync_advice(self) -> str:
+        """The advice that follows the correction of a mistake that has made the receiver miss changes."""
+        return f"if the mistake was deployed, then run `{snapshot_command(self.table.name, self.destination.name)}`"
 
     def entry(self, payload: Payload) -> RequestTemplate:
         """Returns the entry of `requests` that handles the payload's topic."""
@@ -69,9 +84,8 @@ class Subscription:
             for (key, template), branch in zip(entry.branches.items(), conditions, strict=False):
                 condition = Junction("all", (self.filter_for(payload), branch))
                 if can_match(condition, payload):
-                    yield Request(
-                        "url" if entry is DEFAULT_TEMPLATE else f"requests.{key}", template, payload, condition
-                    )
+                    name = "requests (the default POST)" if entry is DEFAULT_TEMPLATE else f"requests.{key}"
+                    yield Request(name, template, payload, condition)
 
 
 def find_subscriptions(destination: Destination, tables: Sequence[CapturedTable]) -> list[Subscription]:
@@ -81,6 +95,18 @@ def find_subscriptions(destination: Destination, tables: Sequence[CapturedTable]
         for table in tables
         if (payloads := [each for each in derive_payloads(table) if matches(destination.topics, each.topic)])
     ]
+
+
+def has_other_topics(destination: Destination, subscriptions: Sequence[Subscription]) -> bool:
+    """Whether the destination may also receive jobs that do not come from a capture."""
+    return any(
+        not any(is_table_pattern(pattern, each.table) for each in subscriptions) for pattern in destination.topics
+    )
+
+
+def is_delete(template: RequestTemplate) -> bool:
+    """Whether a request deletes a document. Some APIs use a POST to a path such as `/delete-batch`."""
+    return template.method == "DELETE" or (template.body is not None and "delete" in template.path.lower())
 
 
 def is_table_pattern(pattern: str, table: CapturedTable) -> bool:
