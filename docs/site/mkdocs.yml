@@ -86,6 +86,7 @@ nav:
           - docs/produce/java.md
           - docs/produce/go.md
           - docs/produce/ruby.md
+          - docs/produce/rails.md
           - docs/produce/php.md
       - docs/produce/timers.md
       - docs/produce/once.md

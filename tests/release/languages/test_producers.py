@@ -14,8 +14,6 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.database.schema.migrate import compare_schema_version, migrate
-from relay.database.schema.upgrade import build_script
 from tests.release.languages.go import GO_CACHE
 from tests.support.doc_examples.producers import TRACEPARENT, assert_created
 from tests.support.markdown import blocks, snippet
@@ -91,16 +89,6 @@ def test_php_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path:
     page(tmp_path, "php", "php", "page.php", "main.php")
     run_program(shop, tmp_path, "php", "main.php")
     assert_created(shop_owner, compact=True)
-
-
-async def test_rails_migration_example_installs_the_schema(new_database: str, tmp_path: Path) -> None:
-    [migration] = blocks("schema/README.md", "ruby")
-    (tmp_path / "outbox.sql").write_text(build_script())
-    (tmp_path / "outbox.rb").write_text(migration)
-    shutil.copy(DRIVERS / "migrate.rb", tmp_path)
-    run_program(new_database, tmp_path, "ruby", "migrate.rb")
-    assert (await compare_schema_version(new_database)).status == "same"
-    assert await migrate(new_database) == []
 
 
 def test_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:

@@ -1,0 +1,97 @@
+"""Follows docs/produce/rails.md in a new Rails application, whose database user cannot create roles.
+
+Required Debian packages: ruby ruby-pg ruby-activerecord ruby-railties.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
+from relay.local.sandbox import Sandbox
+from tests.release.languages.rails_app import PAGE, RailsApp
+from tests.support.installation import Installation
+from tests.support.markdown import snippet
+from tests.support.postgres import Postgres
+from tests.support.receiver import Receiver
+
+pytestmark = pytest.mark.timeout(300)
+
+PASSED = "1 runs, 1 assertions, 0 failures, 0 errors"
+PAY = "bin/rails runner 'Order.create!.pay!'"
+
+
+@pytest.fixture
+def app(server: Postgres, tmp_path: Path) -> RailsApp:
+    app = RailsApp(tmp_path / "shop", server)
+    app.create()
+    return app
+
+
+def test_guide_yields_an_application_whose_test_passes(app: RailsApp) -> None:
+    app.follow_guide()
+    assert PASSED in app.shell(snippet(PAGE, "test"))
+
+
+def test_migration_keeps_the_script_out_of_the_console_and_the_log(app: RailsApp) -> None:
+    output = app.follow_guide()
+    assert "InstallOutbox: migrated" in output
+    assert len(output) < 5000
+    assert "CREATE TABLE outbox.job" not in (app.folder / "log/development.log").read_text()
+
+
+def test_rollback_keeps_the_jobs_and_the_next_migration_succeeds(app: RailsApp) -> None:
+    app.follow_guide()
+    app.shell(PAY)
+    assert "InstallOutbox: reverted" in app.shell("bin/rails db:rollback STEP=2")
+    assert "InstallOutbox: migrated" in app.shell("bin/rails db:migrate")
+    assert app.column("SELECT topic FROM outbox.job") == ["order.paid"]
+
+
+def test_migration_can_be_redone_in_a_database_loaded_from_structure_sql(app: RailsApp) -> None:
+    app.follow_guide()
+    assert "InstallOutbox: migrated" in app.shell("bin/rails db:reset; bin/rails db:migrate:redo STEP=2")
+
+
+@pytest.mark.parametrize("setup", ["", "bin/rails db:reset"], ids=["migrated", "loaded"])
+async def test_relay_delivers_the_enqueued_job(
+    app: RailsApp, sandbox: Sandbox, tmp_path: Path, receiver: Receiver, setup: str
+) -> None:
+    app.follow_guide()
+    app.shell(setup)
+    async with Installation(sandbox, tmp_path, app.dsn) as installation:
+        installation.configure({"billing": {"url": receiver.url(), "topics": ["order.*"]}})
+        assert ("nothing to do" in await installation.succeed("migrate")) == (not setup)
+        await installation.succeed("sync")
+        await installation.succeed("check", "--schema")
+        app.shell(PAY)
+        await installation.succeed("run", "--until-idle")
+    assert [arrival.body for arrival in receiver.arrivals] == [b'{"order_id":1}']
+
+
+def test_schema_rb_causes_the_documented_error(app: RailsApp) -> None:
+    app.follow_guide(structure_sql=False)
+    assert "No unique index found for id" in app.shell(snippet(PAGE, "test"), succeeds=False)
+
+
+def test_dump_schemas_includes_the_outbox_despite_a_search_path(app: RailsApp) -> None:
+    app.replace("config/database.yml", "&default\n", "&default\n  schema_search_path: public\n")
+    app.configure("config.active_record.dump_schemas = :all")
+    app.follow_guide()
+    assert PASSED in app.shell(snippet(PAGE, "test"))
+
+
+def test_to_json_encodes_the_payload_twice(app: RailsApp) -> None:
+    app.follow_guide()
+    app.shell("""bin/rails runner 'OutboxJob.enqueue("order.paid", { order_id: 42 }.to_json)'""")
+    assert app.column("SELECT payload::text FROM outbox.job") == [r'"{\"order_id\":42}"']
+
+
+async def test_upgrade_adds_the_current_schema_to_structure_sql(app: RailsApp) -> None:
+    await migrate(app.dsn, load_migrations()[:50])
+    app.follow_guide()
+    structure = app.folder / "db/structure.sql"
+    assert "CREATE TABLE outbox.timer" not in structure.read_text()
+    app.shell(snippet(PAGE, "upgrade"))
+    assert "CREATE TABLE outbox.timer" in structure.read_text()
