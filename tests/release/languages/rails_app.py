@@ -69,7 +69,7 @@ class RailsApp:
     def shell(self, script: str, *, succeeds: bool = True) -> str:
         """Runs a script in the application's directory, and returns its output."""
         environment = {
-            # The server's own pg_dump comes first, because an older one would reject the server.
+            # The server's own pg_dump comes first, because another major version may be incompatible.
             "PATH": f"{Path(sys.executable).parent}:{self.server.binaries}:{os.environ['PATH']}",
             "HOME": str(self.folder),
             "PGHOST": "127.0.0.1",
