@@ -95,7 +95,7 @@ async def test_check_warns_if_a_when_condition_does_not_match_the_captured_colum
     dsn = several("shop")["shop"]
     await run(dsn, "CREATE TABLE pages (id int PRIMARY KEY, a bool, b text, c jsonb); SELECT outbox.capture('pages')")
     when = {"all": [{"path": f"$.row.{name}", "eq": "1"} for name in ("id", "a", "b", "c", "d")]}
-    requests = {"pages.created": {"when": when, "otherwise": DELETE}}
+    requests = {"pages.*": {"when": when, "otherwise": DELETE}, "pages.deleted": DELETE}
     number, boolean, missing = await warnings(relay, configured, "requests", dsn, topics=["pages.*"], requests=requests)
     assert "is a number" in number
     assert "is a boolean" in boolean

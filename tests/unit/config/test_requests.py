@@ -62,6 +62,7 @@ def test_an_entry_that_matches_no_subscribed_topic_is_a_warning(loaded):
 
 def test_path_without_database_placeholder_warns_with_multiple_databases(tmp_path):
     entries = "a.x: {path: '/{entity_id}'}, a.y: {path: '/{database}/{entity_id}'}, a.z: {also_delivered: [409]}"
+    entries += ", a.w: {path: /delete-batch, body: ['{database}-{entity_id}']}"
     file = tmp_path / "relay.yaml"
     file.write_text(f"{SEARCH}    requests: {{{entries}}}\ndatabases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
     [warning] = warnings(load(file, {}))
