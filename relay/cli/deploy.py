@@ -13,7 +13,12 @@ from relay.config import Settings
 from relay.database.schema import migrate as migrations
 from relay.database.schema import upgrade
 from relay.errors import ConfigError
-from relay.operator.destinations.registry import Destinations, SyncResult
+from relay.operator.destinations.registry import (
+    NOTHING_TO_SYNC_ERROR,
+    Destinations,
+    SyncResult,
+    locked_destination_error,
+)
 from relay.operator.destinations.shared_retention import retention_warning
 from relay.text.escaping import printable
 
@@ -103,9 +108,8 @@ async def _migrate(settings: Settings, *, roles: bool | None) -> None:
 async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreachable: bool, as_json: bool) -> int:
     """Register the configured destinations so that new jobs are routed to them.
 
-    Run this command on every deployment, because replicas do not register destinations automatically. If the
-    configuration has an `endpoints` section, the command also updates the catalog of topics that customers can
-    subscribe to.
+    Run this command on every deployment, unless you start replicas with `relay run --migrate`. If the configuration has
+    an `endpoints` section, the command also updates the catalog of topics that customers can subscribe to.
 
     The command makes no changes if a previous sync used a higher registry.generation (the rollout number). It also
     makes no changes if a destination sets max_age_s, latest_only, filter or requests, and a running replica is too old
@@ -117,10 +121,7 @@ async def sync(context: click.Context, *, retire: tuple[str, ...], skip_unreacha
     settings = load_settings(context)
     destinations, policy = settings.resolved_destinations(), settings.resolved_endpoints()
     if not destinations and not retire and policy is None:
-        raise ConfigError(
-            "destinations: none is configured; add one to the configuration file (--config, RELAY_CONFIG or "
-            "./relay.yaml)"
-        )
+        raise ConfigError(NOTHING_TO_SYNC_ERROR)
     is_multidb, found_names = targets_all(context, settings), set[str]()
 
     async def work(db_settings: Settings) -> int:
@@ -155,6 +156,5 @@ def _report_sync(synced: SyncResult, served: set[str] | None, *, as_json: bool) 
                 f"`relay sync --retire {name}` with the previous configuration to stop routing to it"
             )
     for name in synced.locked:
-        reason = "another session holds its row lock in outbox.destination; try again"
-        print_notice(f"{name} was not changed: {reason}")
+        print_notice(locked_destination_error(name))
     return 5 if synced.locked else 0

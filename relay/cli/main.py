@@ -86,8 +86,8 @@ def main(context: click.Context, config: Path | None) -> None:
 
     Delivers your application's events (jobs) to webhooks, with signatures, retries and per-entity ordering.
 
-    To get started, run `relay migrate`, `relay sync` and `relay check`. Then start one or more relay processes
-    (replicas) with `relay run`.
+    To get started, run `relay run --migrate`, which sets up the database and starts a relay process (a replica). Then
+    verify the setup with `relay check`.
     """
     from relay.config import is_color_disabled  # noqa: PLC0415
 

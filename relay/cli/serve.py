@@ -11,6 +11,7 @@ from relay.telemetry import configure_logging
 
 
 @click.command()
+@click.option("--migrate", is_flag=True, help="Migrate the schema and sync the destinations before starting.")
 @click.option("--until-idle", is_flag=True, help="Deliver the jobs that are due, print a summary and exit.")
 @click.option(
     "--time-limit",
@@ -21,11 +22,22 @@ from relay.telemetry import configure_logging
 )
 @click.option("--json", "as_json", is_flag=True, help="With --until-idle, print the summary as JSON.")
 @async_service
-async def run(context: click.Context, *, until_idle: bool, time_limit_s: float | None, as_json: bool) -> None:
+async def run(
+    context: click.Context, *, migrate: bool, until_idle: bool, time_limit_s: float | None, as_json: bool
+) -> None:
     """Start a relay process (a replica) that delivers jobs.
 
     On SIGTERM or SIGINT, the replica shuts down gracefully: it finishes in-flight requests and releases its other jobs.
     A second signal, at least 1 s later, aborts the in-flight requests.
+
+    Use --migrate to run `relay migrate` and `relay sync` first. If either fails, the replica exits with that command's
+    message and exit code. Multiple replicas can start this way concurrently. The option is rejected if the
+    configuration has a `databases` section.
+
+    Do not use --migrate from cron, where every run would repeat both steps, or with separate database roles, because
+    the replica would need the schema owner's login. Also avoid it if a replica can restart with an outdated
+    configuration, because the sync would restore the old topics. In these cases, run the two commands once per
+    deployment.
 
     Use --until-idle to deliver the jobs that are due and then exit, for example from cron or at the end of a batch job.
     In this mode, the replica waits for rate limits and busy receivers, but not for paused destinations, outages or
@@ -37,6 +49,7 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
 
     \b
     Example: relay --config /etc/relay/relay.yaml run
+    Example: relay run --migrate
     Example: relay run --until-idle --time-limit 50s
     """
     if not until_idle and (as_json or time_limit_s is not None):
@@ -48,6 +61,11 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
     from relay.runtime.run import run as run_replica  # noqa: PLC0415
 
     settings = load_settings(context)
+    if migrate and settings.databases.is_present:
+        raise click.UsageError(
+            "--migrate cannot be used with a databases section, because one unreachable database would stop all "
+            "deliveries; run `relay migrate` and `relay sync` separately, then `relay run`"
+        )
     configure_logging(settings.log.level, settings.log.format)
     limit_s = (time_limit_s or settings.database.visit_s) if until_idle else None
     await run_replica(
@@ -55,6 +73,7 @@ async def run(context: click.Context, *, until_idle: bool, time_limit_s: float |
         on_error=fail,
         on_summary=lambda summary: sys.exit(report_summary(summary, json=as_json)),
         time_limit_s=limit_s,
+        migrate=migrate,
     )
 
 

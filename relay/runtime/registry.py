@@ -1,8 +1,8 @@
 """Compares a database's destination registry with the configuration, at startup and after each reload.
 
-In single-database mode, only `relay sync` changes the registry. With multiple databases, `relay sync` may miss a
-database, so the replica updates that database's registry itself. Topics are also compared every minute, because another
-service's `relay sync` can remove them at any time.
+In single-database mode, only `relay sync` and `relay run --migrate` change the registry. With multiple databases,
+`relay sync` may miss a database, so the replica updates that database's registry itself. Topics are also compared every
+minute, because another service's `relay sync` can remove them at any time.
 """
 
 import logging

@@ -14,6 +14,7 @@ from relay.config.changes import Configuration
 from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
 from relay.errors import RelayError
 from relay.http.resources.limits import memory_limit_bytes, obtain_connection_budget
+from relay.runtime.migrate_and_sync import migrate_and_sync
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
@@ -32,11 +33,14 @@ async def run(
     on_error: Callable[[RelayError], NoReturn],
     on_summary: Callable[[RunSummary], NoReturn],
     time_limit_s: float | None = None,
+    migrate: bool = False,
 ) -> None:
     """Runs a replica until SIGTERM or SIGINT. A second signal aborts requests. SIGHUP reloads the configuration.
 
     If `time_limit_s` is given (`--until-idle`), the replica also stops when it is idle or the limit is reached. It then
     never reloads, and passes a summary to `on_summary`.
+
+    If `migrate` is true, the schema is migrated and the destinations are synced first. This requires a single database.
 
     `on_error` is called if the replica cannot start. Both callbacks raise SystemExit. They are called inside the
     `Watchdog` context, so that the watchdog records the exit code.
@@ -45,13 +49,15 @@ async def run(
     with Watchdog(settings.replica.termination_grace_s, time_limit_s) as watchdog:
         try:
             run_settings = settings if time_limit_s is None else until_idle_settings(settings)
-            if summary := await _run(run_settings, watchdog, time_limit_s):
+            if summary := await _run(run_settings, watchdog, time_limit_s, migrate=migrate):
                 on_summary(summary)
         except (RelayError, *DATABASE_ERRORS) as error:
             on_error(to_relay_error(error))
 
 
-async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | None) -> RunSummary | None:
+async def _run(
+    settings: Settings, watchdog: Watchdog, time_limit_s: float | None, *, migrate: bool
+) -> RunSummary | None:
     setting, endpoints = settings.replica.connection_budget, settings.endpoints
     budget = obtain_connection_budget(
         setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present
@@ -86,9 +92,13 @@ async def _run(settings: Settings, watchdog: Watchdog, time_limit_s: float | Non
         # deliveries for 0.1 s.
         gc.freeze()
 
-    # Health and metrics are available even while the replica waits for the database or stops.
+    timeout_s = min(STARTUP_TIMEOUT_S, time_limit_s or STARTUP_TIMEOUT_S)
+    # Health and metrics are available even while the replica waits for the database, migrates or stops. Otherwise, a
+    # liveness probe would keep killing a long migration.
     async with _web(replica, series):
-        schema = await replica.check(min(STARTUP_TIMEOUT_S, time_limit_s or STARTUP_TIMEOUT_S))
+        if migrate:
+            await migrate_and_sync(process, timeout_s)
+        schema = await replica.check(timeout_s)
         async with process.senders.open(), _portal(replica):
             for name, reason in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=name, why=reason)

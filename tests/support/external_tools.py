@@ -31,6 +31,7 @@ PACKAGES = {
     "pgpool": "pgpool2",
     "promtool": "prometheus",
     "systemd-analyze": "systemd",
+    "unshare": "util-linux",
 }
 #: Packages that install their programs in a separate directory.
 FOLDERS = {"postgresql-15": Path("/usr/lib/postgresql/15/bin")}

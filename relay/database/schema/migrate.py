@@ -278,6 +278,12 @@ async def _applied_versions(
     return applied
 
 
+async def check_connection(dsn: str, *, connect_timeout_s: float) -> None:
+    """Opens and closes a connection. Raises the error that `migrate` would raise if it could not connect."""
+    connection = await _open(dsn, connect_timeout_s)
+    await connection.close()
+
+
 async def compare_schema_version(
     dsn: str,
     *,

@@ -29,6 +29,9 @@ from relay.rules.matching.topics import find_uncovered
 from relay.text.escaping import printable
 from relay.text.typos import suggest_name
 
+NOTHING_TO_SYNC_ERROR = (
+    "destinations: none is configured; add one to the configuration file (--config, RELAY_CONFIG or ./relay.yaml)"
+)
 # The first release that supports the `requests` setting.
 _REQUESTS_SINCE = (1, 2)
 # The first release that supports `body`, `content_type` and `send_body` in `requests`.
@@ -342,6 +345,11 @@ def unknown_destination_error(destination: str, known: Collection[str]) -> str:
     suggestion = suggest_name(destination, known)
     hint = f"did you mean {suggestion}?" if suggestion else f"known destinations: {', '.join(sorted(known)) or 'none'}"
     return f"there is no destination {destination}; {hint}"
+
+
+def locked_destination_error(name: str) -> str:
+    """Returns the error message for a destination in `SyncResult.locked`."""
+    return f"{name} was not changed: another session holds its row lock in outbox.destination; try again"
 
 
 def _major_minor(version: str) -> tuple[int, ...]:
