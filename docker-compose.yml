@@ -40,34 +40,25 @@ services:
       timeout: 2s
       retries: 60
 
-  migrate:
-    <<: *relay
-    command: [migrate]
-    environment: *environment
-    configs: [{source: relay, target: /etc/relay/relay.yaml}]
-    healthcheck: {disable: true}
-    depends_on:
-      postgres: {condition: service_healthy}
-
-  sync:
-    <<: *relay
-    command: [sync]
-    environment: *environment
-    configs: [{source: relay, target: /etc/relay/relay.yaml}]
-    healthcheck: {disable: true}
-    depends_on:
-      migrate: {condition: service_completed_successfully}
-
   relay: &replica
     <<: *relay
-    command: [run]
+    command: [run, --migrate]
     environment: *environment
     configs: [{source: relay, target: /etc/relay/relay.yaml}]
     ports: ["127.0.0.1:8080:8080"] # /admin/, /metrics, /readyz
     stop_grace_period: 40s # matches replica.termination_grace_s
     restart: unless-stopped
+    # The producer must wait for the migration. The image's own check uses /livez, which succeeds earlier.
+    healthcheck:
+      test:
+        - CMD
+        - python
+        - -c
+        - import urllib.request as http; http.build_opener(http.ProxyHandler({})).open("http://127.0.0.1:8080/readyz")
+      interval: 3s
+      start_period: 2m
     depends_on:
-      sync: {condition: service_completed_successfully}
+      postgres: {condition: service_healthy}
 
   second-relay:
     <<: *replica
@@ -94,7 +85,7 @@ services:
     healthcheck: {disable: true}
     init: true # forwards SIGTERM, which Python would ignore as PID 1
     depends_on:
-      sync: {condition: service_completed_successfully}
+      relay: {condition: service_healthy}
 
   prometheus:
     profiles: [monitoring]

@@ -121,6 +121,7 @@ nav:
       - docs/receive/
   - Deployment:
       - docs/deploy/installing.md
+      - docs/deploy/same-container.md
       - docs/deploy/database.md
       - docs/deploy/managed-postgresql.md
       - schema/README.md

@@ -4,7 +4,6 @@ The PostgreSQL image is built locally from the embedded PostgreSQL binaries. Not
 """
 
 import asyncio
-import contextlib
 import os
 import signal
 import subprocess
@@ -83,8 +82,8 @@ def compose(store: Store, sandbox: Sandbox) -> Iterator[Compose]:
 
 
 def check_health(store: Store) -> None:
-    """Runs the PostgreSQL container's health check, if the container has started. Normally systemd runs the check."""
-    for name in store.podman("ps", "--filter=name=postgres", "--format={{.Names}}").split():
+    """Runs the health check of each running container that has one. Normally systemd runs the checks."""
+    for name in store.podman("ps", "--format={{.Names}}").split():
         subprocess.run(store.argv("healthcheck", "run", name), capture_output=True, check=False)
 
 
@@ -98,13 +97,8 @@ async def test_compose_up_delivers_and_shows_the_dashboard(compose: Compose, sto
     async def has_delivered() -> bool:
         return (await asyncio.to_thread(compose, "logs", "receiver")).count("/acme order.paid") >= 2
 
-    async def status() -> httpx.Response | None:
-        with contextlib.suppress(httpx.TransportError):  # this replica may still be starting
-            return await browser.get("/admin/api/v1/status", headers={"Authorization": f"Bearer {TOKEN}"})
-        return None
-
     await eventually(has_delivered, every_s=0.5)
     async with httpx.AsyncClient(base_url="http://127.0.0.1:8080") as browser:
-        response = await eventually(status, every_s=0.5)
+        response = await browser.get("/admin/api/v1/status", headers={"Authorization": f"Bearer {TOKEN}"})
     assert response.status_code == 200, response.text
     assert "billing" in response.text

@@ -21,8 +21,8 @@ import yaml
 from aiohttp import web
 
 from relay import __version__
+from relay.database.statements import SQL
 from tests.release.image.store import BASE, HARDENED, IMAGE, Store
-from tests.support.databases import silent_server
 from tests.support.markdown import blocks, inline_code, snippet, table
 from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
@@ -58,9 +58,9 @@ class Containers:
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
         return Done(done.returncode, done.stdout + done.stderr)
 
-    def start(self) -> "Replica":
+    def start(self, *arguments: str) -> "Replica":
         """Starts a replica."""
-        name = self.store.podman("run", "--detach", *HARDENED, *self.options, IMAGE)
+        name = self.store.podman("run", "--detach", *HARDENED, *self.options, IMAGE, *arguments)
         return Replica(self.store, name)
 
 
@@ -249,18 +249,29 @@ async def test_stopping_container_finishes_the_jobs_in_flight(
     assert [each for each in replica.logs() if each["level"] in {"warning", "error"}] == []
 
 
-@pytest.mark.parametrize(("init", "code"), [(True, 128 + signal.SIGTERM), (False, 128 + signal.SIGKILL)])
-async def test_compose_example_stops_on_sigterm_during_migration_only_with_an_init_process(
-    store: Store, *, init: bool, code: int
+def compose_command() -> list[str]:
+    """Returns the command of the deployment guide's Compose service."""
+    return list(yaml.safe_load(snippet("docs/deploy/small.md", "compose"))["services"]["relay"]["command"])
+
+
+async def test_compose_example_delivers_from_an_empty_database(
+    containers: Containers, receiver: Receiver, new_database: str
 ) -> None:
-    service = yaml.safe_load(snippet("docs/deploy/small.md", "compose"))["services"]["relay"]
-    options = ["--init"] if init and service["init"] else []
-    async with silent_server() as silent:
-        options += ["--entrypoint", json.dumps(service["entrypoint"]), "--env", f"RELAY_DATABASE_DSN={silent.dsn}"]
-        replica = Containers(store, (*options, "--env", "RELAY_DATABASE_CONNECT_TIMEOUT_S=60")).start()
-        await asyncio.wait_for(silent.asked.wait(), 120)
-        await asyncio.to_thread(store.podman, "stop", "--time=10", replica.name)
-    assert replica.ended() == code
+    replica = containers.start(*compose_command())
+    await replica.logged("replica_started")
+    await insert(new_database)
+    await receiver.wait_for(1)
+    await asyncio.to_thread(containers.store.podman, "stop", f"--time={GRACE_S}", replica.name)
+    assert replica.ended() == 0
+
+
+async def test_compose_example_stops_on_sigterm_during_the_migration(containers: Containers, new_database: str) -> None:
+    async with await psycopg.AsyncConnection.connect(new_database) as other_migration:
+        await other_migration.execute(SQL["migration_lock"])
+        replica = containers.start(*compose_command())
+        await replica.logged("migration_progress")
+        await asyncio.to_thread(containers.store.podman, "stop", "--time=10", replica.name)
+    assert replica.ended() == 0
 
 
 async def test_health_check_fails_if_no_replica_is_listening(store: Store) -> None:

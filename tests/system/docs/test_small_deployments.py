@@ -7,7 +7,7 @@ import shlex
 import signal
 import subprocess
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,7 +23,7 @@ from tests.support.markdown import ROOT, snippet, text
 from tests.support.ports import free_port
 from tests.support.program import environment_with, wait_for_exit
 from tests.support.receiver import Receiver
-from tests.support.waiting import WAIT_TIMEOUT_S
+from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 PAGE = "docs/deploy/small.md"
 BIN = Path(sys.executable).parent
@@ -68,17 +68,27 @@ class Machine:
 @pytest.fixture
 async def machine(sandbox: Sandbox, tmp_path: Path, database: str, receiver: Receiver) -> Machine:
     configuration = snippet(PAGE, "configuration").replace("https://billing.example/hooks/outbox", receiver.url())
-    (tmp_path / "relay.yaml").write_text(configuration.replace("0.0.0.0", "127.0.0.1"))
+    (tmp_path / "relay.yaml").write_text(configuration)
     variables = {"DATABASE_URL": database, "BILLING_SECRET": SECRET}
     (tmp_path / "env").write_text("".join(f"{name}='{value}'\n" for name, value in variables.items()))
     await databases.run(database, JOB)
     return Machine(sandbox, tmp_path, variables)
 
 
+async def assert_starts_on(dsn: str, machine: Machine, argv: Sequence[object]) -> None:
+    """Asserts that a command starts a replica on the database `dsn`, and exits with code 0 on SIGTERM."""
+    machine.variables["DATABASE_URL"] = dsn
+    async with machine.running(*argv) as process:
+        await eventually(lambda: "replica_started" in (machine.folder / "log").read_text())
+    assert process.returncode == 0
+
+
 async def test_procfile_runs_the_release_step_and_serves_on_the_assigned_port(
     machine: Machine, receiver: Receiver
 ) -> None:
     (machine.folder / "Procfile").write_text(machine.example("procfile"))
+    with (machine.folder / "relay.yaml").open("a") as configuration:
+        configuration.write(machine.example("assigned port").replace("0.0.0.0", "127.0.0.1"))
     released = await machine.run(BIN / "honcho", "start", "release", **machine.variables)
     assert released.returncode == 0, released.stdout
     port = free_port()
@@ -97,9 +107,10 @@ async def test_docker_compose_accepts_the_documented_service_and_passes_the_vari
     assert yaml.safe_load(checked.stdout)["services"]["relay"]["environment"] == machine.variables
 
 
-@pytest.mark.parametrize("services", [snippet(PAGE, "compose"), text("docker-compose.yml")], ids=["page", "file"])
-def test_compose_services_with_a_custom_entrypoint_set_init_to_forward_sigterm(services: str) -> None:
-    replaced = [each for each in yaml.safe_load(services)["services"].values() if "entrypoint" in each]
+def test_compose_services_with_a_custom_entrypoint_set_init_to_forward_sigterm() -> None:
+    replaced = [
+        each for each in yaml.safe_load(text("docker-compose.yml"))["services"].values() if "entrypoint" in each
+    ]
     assert {each.get("init") for each in replaced} == {True}
 
 
@@ -111,11 +122,9 @@ async def test_dockerfile_health_check_ignores_http_proxy(machine: Machine, rece
 
 
 @pytest.mark.long
-async def test_compose_entrypoint_passes_sigterm_to_the_relay(machine: Machine, receiver: Receiver) -> None:
+async def test_compose_command_sets_up_an_empty_database(machine: Machine, new_database: str) -> None:
     service = yaml.safe_load(snippet(PAGE, "compose"))["services"]["relay"]
-    async with machine.running(*service["entrypoint"]) as process:
-        await receiver.wait_for(1)
-    assert process.returncode == 0
+    await assert_starts_on(new_database, machine, [BIN / "relay", *service["command"]])
 
 
 @pytest.mark.needs("systemd-analyze")
@@ -127,13 +136,9 @@ async def test_systemd_accepts_the_documented_unit_file(machine: Machine) -> Non
 
 
 @pytest.mark.long
-async def test_systemd_unit_commands_deliver_a_job(machine: Machine, receiver: Receiver) -> None:
-    unit = machine.example("systemd")
-    *before, start = (shlex.split(each) for each in re.findall(r"^ExecStart(?:Pre)?=(.*)", unit, re.MULTILINE))
-    for command in before:
-        assert (await machine.run(*command, **machine.variables)).returncode == 0
-    async with machine.running(*start):
-        await receiver.wait_for(1)
+async def test_systemd_unit_command_sets_up_an_empty_database(machine: Machine, new_database: str) -> None:
+    [command] = re.findall(r"^ExecStart=(.*)", machine.example("systemd"), re.MULTILINE)
+    await assert_starts_on(new_database, machine, shlex.split(command))
 
 
 @pytest.mark.long

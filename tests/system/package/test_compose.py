@@ -23,7 +23,6 @@ Service = dict[str, Any]
 
 # The image's entrypoint, for services that do not set their own.
 ENTRYPOINT = ["relay"]
-COMPLETED = "service_completed_successfully"
 MONITORING = ("--env-file", f"{ROOT}/deploy/monitoring.env")
 
 
@@ -91,8 +90,6 @@ def test_compose_accepts_the_file(profile: tuple[str, ...]) -> None:
 def test_monitoring_starts_only_with_its_profile() -> None:
     assert set(compose("config", "--services").split()) == {
         "postgres",
-        "migrate",
-        "sync",
         "relay",
         "second-relay",
         "receiver",
@@ -113,9 +110,8 @@ def test_each_service_waits_for_its_dependencies(project: dict[str, Any]) -> Non
         name: {other: dependency["condition"] for other, dependency in each.get("depends_on", {}).items()}
         for name, each in relay_services(project).items()
     }
-    assert conditions["migrate"] == {"postgres": "service_healthy"}
-    assert conditions["sync"] == {"migrate": COMPLETED}
-    assert conditions["relay"] == conditions["producer"] == {"sync": COMPLETED}
+    assert conditions["relay"] == conditions["second-relay"] == {"postgres": "service_healthy"}
+    assert conditions["producer"] == {"relay": "service_healthy"}
 
 
 def test_every_relay_service_runs_without_privileges(project: dict[str, Any]) -> None:
@@ -157,23 +153,27 @@ def host(tmp_path: Path, new_database: str) -> Host:
     )
 
 
+async def is_healthy(service: Service, environment: dict[str, str]) -> bool:
+    """Runs the service's health check against the port in its environment."""
+    _, _python, *arguments = (
+        each.replace("8080", environment["RELAY_WEB_PORT"]) for each in service["healthcheck"]["test"]
+    )
+    done = await asyncio.to_thread(subprocess.run, [sys.executable, *arguments], capture_output=True, check=False)
+    return done.returncode == 0
+
+
 async def up(project: dict[str, Any], host: Host, sandbox: Sandbox) -> dict[Path, subprocess.Popen[bytes]]:
-    """Starts the services that use the relay's image. Returns the long-running processes, keyed by log file."""
+    """Starts the services that use the relay's image. Returns their processes, keyed by log file."""
     services = relay_services(project)
-    one_shot = {
-        name
-        for name in services
-        if any(each.get("depends_on", {}).get(name, {}).get("condition") == COMPLETED for each in services.values())
-    }
+    environments = {name: host.environment(service) for name, service in services.items()}
+    for service in services.values():
+        host.lay_out(project, service)
     running = {}
     for name, service in services.items():
-        host.lay_out(project, service)
+        for other in service.get("depends_on", {}).keys() & services.keys():
+            await eventually(partial(is_healthy, services[other], environments[other]), other, every_s=0.2)
         log = host.folder / f"{name}.log"
-        running[log] = sandbox.start(host.argv(service), log=log, env=host.environment(service))
-        if name in one_shot:
-            code = await asyncio.to_thread(running[log].wait, 60)
-            sandbox.untrack(running.pop(log))
-            assert code == 0, log.read_text()
+        running[log] = sandbox.start(host.argv(service), log=log, env=environments[name])
     return running
 
 

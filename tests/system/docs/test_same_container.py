@@ -1,0 +1,134 @@
+"""The start script in docs/deploy/same-container.md, with the deployment guide's configuration and a small web app."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from relay.local.sandbox import Sandbox
+from tests.support import databases
+from tests.support.installation import SECRET
+from tests.support.markdown import snippet
+from tests.support.pid_namespace import child_pids, pid_1_prefix, terminate_pid_1
+from tests.support.ports import free_port
+from tests.support.program import environment_with, wait_for_exit
+from tests.support.receiver import Receiver
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.linux, pytest.mark.slow]
+
+PAGE = "docs/deploy/same-container.md"
+# Listens on PORT, and takes a moment to shut down so that a script that does not wait for it fails the tests.
+APPLICATION = """
+import os, signal, socket, time
+signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+with socket.create_server(("127.0.0.1", int(os.environ["PORT"]))):
+    print("application_started", flush=True)
+    signal.sigwait({signal.SIGTERM})
+    time.sleep(0.3)
+    print("application_stopped", flush=True)
+"""
+
+
+@dataclass
+class Container:
+    """A simulated container: `folder` replaces /etc/relay, and both processes share one environment and one log."""
+
+    sandbox: Sandbox
+    folder: Path
+    environment: dict[str, str]
+
+    @property
+    def log(self) -> str:
+        return (self.folder / "log").read_text()
+
+    def spawn(self, application: Sequence[str], prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
+        """Runs the documented CMD with `application` in place of Rails."""
+        shell, script, *_ = json.loads(snippet(PAGE, "command").removeprefix("CMD"))
+        argv = [*prefix, shell, script.replace("/etc/relay", str(self.folder)), *application]
+        return self.sandbox.start(argv, log=self.folder / "log", env=self.environment, stop_signal=signal.SIGTERM)
+
+    async def start(self, prefix: Sequence[str] = ()) -> subprocess.Popen[bytes]:
+        """Starts the container, and waits for both processes."""
+        process = self.spawn([sys.executable, "-c", APPLICATION], prefix)
+
+        def has_started() -> bool:
+            assert process.poll() is None, self.log
+            return "replica_started" in self.log and "application_started" in self.log
+
+        await eventually(has_started)
+        return process
+
+
+@pytest.fixture
+def container(sandbox: Sandbox, tmp_path: Path, database: str, receiver: Receiver) -> Container:
+    configuration = snippet("docs/deploy/small.md", "configuration")
+    (tmp_path / "relay.yaml").write_text(configuration.replace("https://billing.example/hooks/outbox", receiver.url()))
+    (tmp_path / "with-relay").write_text(snippet(PAGE, "script"))
+    environment = environment_with(
+        PATH=f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        RELAY_CONFIG=str(tmp_path / "relay.yaml"),
+        DATABASE_URL=database,
+        BILLING_SECRET=SECRET,
+        PORT=str(free_port()),
+    )
+    return Container(sandbox, tmp_path, environment)
+
+
+@pytest.mark.long
+async def test_relay_delivers_from_an_empty_database_and_leaves_the_port_to_the_application(
+    container: Container, new_database: str, receiver: Receiver
+) -> None:
+    container.environment["DATABASE_URL"] = new_database
+    await container.start()
+    await databases.run(new_database, "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+    await receiver.wait_for(1)
+    assert "web_started" not in container.log
+
+
+@pytest.mark.needs("unshare")
+async def test_sigterm_to_pid_1_shuts_down_both_processes_gracefully(container: Container) -> None:
+    process = await container.start(pid_1_prefix())
+    terminate_pid_1(process.pid)
+    assert await wait_for_exit(container.sandbox, process) == 0
+    assert "replica_stopped" in container.log
+    assert "application_stopped" in container.log
+
+
+@pytest.mark.parametrize(
+    ("victim", "survivor_event"),
+    [
+        pytest.param(0, "application_stopped", id="relay"),
+        pytest.param(1, "replica_stopped", id="application", marks=pytest.mark.long),
+    ],
+)
+async def test_killed_process_stops_the_other_and_fails_the_container(
+    container: Container, victim: int, survivor_event: str
+) -> None:
+    process = await container.start()
+    os.kill(child_pids(process.pid)[victim], signal.SIGKILL)
+    assert await wait_for_exit(container.sandbox, process) == 1
+    assert "a process exited with code 137" in container.log
+    assert survivor_event in container.log
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("application", "code"), [("true", 0), ("./missing", 127)])
+async def test_application_that_exits_immediately_fails_the_container(
+    container: Container, application: str, code: int
+) -> None:
+    assert await wait_for_exit(container.sandbox, container.spawn([application])) == 1
+    assert f"a process exited with code {code}" in container.log
+
+
+@pytest.mark.long
+async def test_relay_that_cannot_start_fails_the_container(container: Container) -> None:
+    del container.environment["BILLING_SECRET"]
+    assert await wait_for_exit(container.sandbox, container.spawn(["sleep", "600"])) == 1
+    assert "a process exited with code 2" in container.log
