@@ -103,18 +103,16 @@ async def test_sigterm_to_pid_1_shuts_down_both_processes_gracefully(container: 
 
 @pytest.mark.parametrize(
     ("victim", "survivor_event"),
-    [
-        pytest.param(0, "application_stopped", id="relay"),
-        pytest.param(1, "replica_stopped", id="application", marks=pytest.mark.long),
-    ],
+    [("relay", "application_stopped"), pytest.param("application", "replica_stopped", marks=pytest.mark.long)],
 )
 async def test_killed_process_stops_the_other_and_fails_the_container(
-    container: Container, victim: int, survivor_event: str
+    container: Container, victim: str, survivor_event: str
 ) -> None:
     process = await container.start()
-    os.kill(child_pids(process.pid)[victim], signal.SIGKILL)
+    pids = dict(zip(("relay", "application"), child_pids(process.pid), strict=False))
+    os.kill(pids[victim], signal.SIGKILL)
     assert await wait_for_exit(container.sandbox, process) == 1
-    assert "a process exited with code 137" in container.log
+    assert f"the {victim} exited with code 137" in container.log
     assert survivor_event in container.log
 
 
@@ -124,11 +122,11 @@ async def test_application_that_exits_immediately_fails_the_container(
     container: Container, application: str, code: int
 ) -> None:
     assert await wait_for_exit(container.sandbox, container.spawn([application])) == 1
-    assert f"a process exited with code {code}" in container.log
+    assert f"the application exited with code {code}" in container.log
 
 
 @pytest.mark.long
 async def test_relay_that_cannot_start_fails_the_container(container: Container) -> None:
     del container.environment["BILLING_SECRET"]
     assert await wait_for_exit(container.sandbox, container.spawn(["sleep", "600"])) == 1
-    assert "a process exited with code 2" in container.log
+    assert "the relay exited with code 2" in container.log
