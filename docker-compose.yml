@@ -50,11 +50,9 @@ services:
     restart: unless-stopped
     # The producer must wait for the migration. The image's own check uses /livez, which succeeds earlier.
     healthcheck:
-      test:
-        - CMD
-        - python
-        - -c
-        - import urllib.request as http; http.build_opener(http.ProxyHandler({})).open("http://127.0.0.1:8080/readyz")
+      test: >- # a string, because podman splits the items of a list at spaces
+        python -c "import urllib.request as http;
+        http.build_opener(http.ProxyHandler({})).open('http://127.0.0.1:8080/readyz')"
       interval: 3s
       start_period: 2m
     depends_on:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -155,9 +156,8 @@ def host(tmp_path: Path, new_database: str) -> Host:
 
 async def is_healthy(service: Service, environment: dict[str, str]) -> bool:
     """Runs the service's health check against the port in its environment."""
-    _, _python, *arguments = (
-        each.replace("8080", environment["RELAY_WEB_PORT"]) for each in service["healthcheck"]["test"]
-    )
+    _, command = service["healthcheck"]["test"]
+    _python, *arguments = shlex.split(command.replace("8080", environment["RELAY_WEB_PORT"]))
     done = await asyncio.to_thread(subprocess.run, [sys.executable, *arguments], capture_output=True, check=False)
     return done.returncode == 0
 
