@@ -122,6 +122,7 @@ nav:
       - docs/receive/
   - Deployment:
       - docs/deploy/installing.md
+      - docs/deploy/same-container.md
       - docs/deploy/database.md
       - docs/deploy/managed-postgresql.md
       - schema/README.md
