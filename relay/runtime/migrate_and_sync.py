@@ -33,6 +33,7 @@ async def migrate_and_sync(process: Process, timeout_s: float) -> None:
     await migrate(
         database.current_dsn(),
         endpoints=settings.endpoints.is_present,
+        compress_if_new=True,
         connect_timeout_s=database.connect_timeout_s,
         report=lambda text: event(logging.INFO, "migration_progress", text=text),
         warn=lambda text: event(logging.WARNING, "migration_warning", text=text),
