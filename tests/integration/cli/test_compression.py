@@ -8,6 +8,7 @@ from psycopg.conninfo import make_conninfo
 from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.support.databases import run
 from tests.support.heartbeats import keep_replicas_alive
+from tests.support.markdown import snippet
 
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(repeat('x', 5000)))"
 COMPRESSED = "SELECT pg_column_compression(payload) IS NOT NULL FROM outbox.job ORDER BY id"
@@ -34,6 +35,13 @@ async def test_enable_and_disable_affect_only_new_jobs(relay: Relay, dsn):
         assert result.json["enabled"] == (action == "enable")
         await run(dsn, INSERT)
     assert await run(dsn, COMPRESSED) == [(False,), (True,), (False,)]
+
+
+async def test_documented_query_counts_the_compressed_jobs(relay: Relay, dsn):
+    await run(dsn, INSERT)
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    await run(dsn, INSERT)
+    assert await run(dsn, snippet("docs/deploy/upgrading.md", "compressed")) == [(1,)]
 
 
 async def test_enable_is_rejected_while_an_older_replica_runs(relay: Relay, dsn):
