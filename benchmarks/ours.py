@@ -12,6 +12,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -74,4 +75,4 @@ async def retain(dsn: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(run_command(prepare=migrate, producer=producer, run=run, retain=retain))
+    asyncio.run(run_command(prepare=partial(migrate, compress_if_new=True), producer=producer, run=run, retain=retain))

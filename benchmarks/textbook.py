@@ -83,7 +83,7 @@ SAID = OURS if os.environ.get("BENCH_TABLE") == "ours" else OWN
 async def prepare(dsn: str) -> None:
     """Creates the job table."""
     if SAID is OURS:
-        await migrate(dsn)
+        await migrate(dsn, compress_if_new=True)
         return
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
         await connection.execute(TABLE)

@@ -47,12 +47,14 @@ class Case:
     """A backlog spread over `entities` entities (0 for unordered jobs), and the round-trip time to the database.
 
     The backlog has `jobs_per_s` jobs per second of a round, which is more than any system delivers on two cores.
+    With `order_bytes`, the payloads are realistic JSON of that size instead of 500-byte strings.
     """
 
     title: str
     jobs_per_s: int
     entities: int
     round_trip_ms: int = 2
+    order_bytes: int | None = None
 
     @property
     def limit_per_s(self) -> float:
@@ -64,6 +66,7 @@ class Case:
 # locks all idle queues.
 CASES = {
     "ordered": Case("ordered jobs of 1,000 entities", 5_000, entities=1_000),
+    "large": Case("ordered jobs with 10 kB payloads", 3_000, entities=1_000, order_bytes=10_000),
     "unordered": Case("unordered jobs", 5_000, entities=0),
     "busy": Case("one busy entity", 125, entities=1),
     "far": Case("ordered jobs, the database 30 ms away", 3_000, entities=1_000, round_trip_ms=30),
@@ -88,7 +91,7 @@ def compared(name: str, peer: Side, release: Side | None, *, quick: bool) -> tup
     jobs_per_s = case.jobs_per_s / _QUICK_SHARE if quick else case.jobs_per_s
 
     def measured(side: Side, seconds: float) -> RoundResult:
-        jobs = numbered_jobs(round(jobs_per_s * seconds), case.entities)
+        jobs = numbered_jobs(round(jobs_per_s * seconds), case.entities, order_bytes=case.order_bytes)
         return run_round(partial(_started, side, case.round_trip_ms), jobs, answer_ms=ANSWER_MS, seconds=seconds)
 
     tuned = {label: replace(peer, environment={"BENCH_WORKER": json.dumps(each)}) for label, each in TUNINGS.items()}

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 import psycopg
 
 from benchmarks.kit import cpu
+from benchmarks.kit.payloads import order_json
 from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import SLOTS, Side
 from benchmarks.peers.verbs import Job
@@ -26,6 +27,8 @@ from tests.support.waiting import eventually_sync
 
 _PAYLOAD_BYTES = 500
 _AT_ONCE = 1_000
+# PostgreSQL compresses each value separately, so reusing orders shortens the setup without changing any cost.
+_DISTINCT_ORDERS = 500
 # Senders may wrap or reformat a payload, but none changes the contents of a JSON string.
 _NUMBER = re.compile(rb'"job (\d+) ')
 
@@ -79,13 +82,19 @@ def summarize(turns: Sequence[RoundResult]) -> RoundResult:
     )
 
 
-def numbered_jobs(count: int, entities: int) -> list[Job]:
+def numbered_jobs(count: int, entities: int, *, order_bytes: int | None = None) -> list[Job]:
     """Returns jobs whose payloads contain their index. The jobs are unordered if `entities` is 0.
+
+    A payload is a 500-byte string, or a realistic order of about `order_bytes` bytes if that is given.
 
     Entities are chosen at random, so that some jobs of an entity are close enough for a sender to swap them.
     """
     choose = random.Random(0).randrange  # a fixed seed gives every system the same jobs
-    payloads = (json.dumps(f"job {number} ".ljust(_PAYLOAD_BYTES - 2, "x")) for number in range(count))
+    if order_bytes:
+        orders = [order_json(random.Random(seed), order_bytes) for seed in range(_DISTINCT_ORDERS)]
+        payloads = (f'{{"label": "job {n} ", "order": {orders[n % len(orders)]}}}' for n in range(count))
+    else:
+        payloads = (json.dumps(f"job {number} ".ljust(_PAYLOAD_BYTES - 2, "x")) for number in range(count))
     return [(payload, f"entity-{choose(entities)}" if entities else None) for payload in payloads]
 
 

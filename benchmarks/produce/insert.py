@@ -30,6 +30,7 @@ from benchmarks.kit.jobs import PAYLOAD
 from benchmarks.kit.side_runner import MajorOption
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
+from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support import external_tools, pooler, postgres_versions
 from tests.support.postgres import Postgres
@@ -169,7 +170,10 @@ def _databases(postgres: Postgres) -> None:
     with psycopg.connect(released, autocommit=True) as connection:
         for statement in (_ROLE, textbook.TABLE, _GRANTS, _SUBSCRIBERS):
             connection.execute(statement)
-    asyncio.run(migrate(postgres.create_database("few", template="released")))
+    few = postgres.create_database("few", template="released")
+    asyncio.run(migrate(few))
+    with psycopg.connect(few, autocommit=True) as connection:
+        connection.execute(SQL["compression_enable"])  # as in a new outbox
     with psycopg.connect(postgres.create_database("many", template="few"), autocommit=True) as connection:
         connection.execute(_OTHERS, (_DESTINATIONS - 3,))
         # Analyze only the tables that have grown, as autovacuum would. It never analyzes a table with three rows.
