@@ -57,6 +57,7 @@ BENCHMARKS = {
     "race": Benchmark("throughput of the relay and another job queue, in alternating runs", "compare.race"),
     "life": Benchmark("PostgreSQL's cost of inserting, delivering and deleting a job", "compare.life"),
     "wal": Benchmark("total WAL per job, including checkpoints and vacuum", "storage.wal"),
+    "payloads": Benchmark("WAL and disk space per job, by payload size and compression", "storage.payloads"),
     "responses": Benchmark("the cost per job of `store_responses`", "storage.responses"),
     "idle": Benchmark("latency from commit to receiver on an idle system", "compare.idle"),
     "trickle": Benchmark("cost per job when traffic is too light for batching", "compare.trickle"),

@@ -30,7 +30,7 @@ SERVERS = {
     "compressed": {**_USUAL, "wal_compression": "on"},
 }
 _STEPS = ("INSERT and delivery", "vacuum", "DELETE", "second vacuum")
-_WAL = "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
+WAL_POSITION = "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint"
 
 
 def _payload(rng: random.Random) -> str:
@@ -53,9 +53,9 @@ def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]
 
         def after_checkpoint(step: Callable[[], None]) -> float:
             connection.execute("CHECKPOINT")
-            [before] = fetch_row(connection, _WAL)
+            [before] = fetch_row(connection, WAL_POSITION)
             step()
-            return float(fetch_row(connection, _WAL)[0] - before) / jobs
+            return float(fetch_row(connection, WAL_POSITION)[0] - before) / jobs
 
         def insert_and_deliver() -> None:
             if waits:
