@@ -124,6 +124,16 @@ def since_option(event: str) -> Option:
     )
 
 
+def until_option(event: str) -> Option:
+    """Returns the --until option. See `since_option` for `event`."""
+    return click.option(
+        "--until",
+        metavar="TIME",
+        callback=_time_callback,
+        help=f"Select jobs {event} at or before TIME. A date includes the entire day.",
+    )
+
+
 def filter_options(event: str) -> tuple[Option, ...]:
     """Returns the options that filter jobs. `event`, such as "inserted", is used in the help of --since and --until."""
     return (
@@ -131,12 +141,7 @@ def filter_options(event: str) -> tuple[Option, ...]:
         topic_option,
         click.option("--entity", "entity_key", metavar="KEY", help="Filter by entity key."),
         since_option(event),
-        click.option(
-            "--until",
-            metavar="TIME",
-            callback=_time_callback,
-            help=f"Select jobs {event} at or before TIME. A date includes the entire day.",
-        ),
+        until_option(event),
     )
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from relay.demo.endpoints.report import OUTAGE_CUSTOMER
+from relay.demo.endpoints.report import OUTAGE_CUSTOMER, RESEND_CUSTOMER
 from relay.demo.endpoints.report import Summary as TenantsSummary
 from relay.demo.report import Latency, Summary
 
@@ -55,6 +55,8 @@ def _format_tenants_report(summary: TenantsSummary) -> str:
         _Result(f"  queued for {OUTAGE_CUSTOMER} when its outage ended", summary.caught_up),
         _Result("  queued for other customers at that time", summary.held_up, 0),
         _Result(f"requests rejected by {OUTAGE_CUSTOMER} during its outage", summary.refused),
+        _Result(f"jobs resent to {RESEND_CUSTOMER} after it lost its data", summary.resent),
+        _Result("  still missing when the demo ended", summary.not_resent, 0),
         _Result("requests that leaked data to a customer", summary.leaked, 0),
         *_request_results(summary),
     ]

@@ -8,12 +8,13 @@ from relay.cli import output
 from relay.cli.endpoints import text
 from relay.cli.endpoints.common import change_options, name_argument, open_for_endpoint
 from relay.cli.lists import limit_notices
-from relay.cli.options import LIMIT, add_options, ids_argument, json_option, since_option, topic_option
+from relay.cli.options import LIMIT, add_options, ids_argument, json_option, since_option, topic_option, until_option
 from relay.cli.printing import print_notice
 from relay.cli.runner import async_command, report_on_error
 from relay.endpoints.scope import TenantScope
 from relay.errors import NotFoundError
 from relay.operator.endpoints import history, resending, retrying
+from relay.operator.endpoints.resending_delivered import DeliveredRange, resend_delivered
 from relay.text.counts import pluralize
 
 
@@ -123,7 +124,10 @@ def _retried_text(retried: retrying.Retried) -> str:
 @click.command()
 @name_argument
 @ids_argument
-@since_option("dead-lettered")
+@since_option("dead-lettered (with --delivered: inserted)")
+@click.option("--delivered", is_flag=True, help="Resend a time range of delivered jobs instead of dead letters.")
+@add_options(until_option("inserted"), topic_option)
+@click.option("--cursor", help="Continue a --delivered resend, using the cursor printed by the previous command.")
 @change_options
 @async_command
 async def resend(
@@ -132,29 +136,51 @@ async def resend(
     name: str,
     ids: tuple[int, ...],
     since: datetime | timedelta | None,
+    delivered: bool,
+    until: datetime | timedelta | None,
+    topic: str | None,
+    cursor: str | None,
     by: str,
     why: str | None,
     as_json: bool,
 ) -> None:
     """Resend an endpoint's dead letters or delivered jobs.
 
-    Pass IDs to resend specific jobs, or --since to resend all dead letters from that time onward, in order. Resent jobs
-    count toward the tenant's endpoints.resends_per_hour limit. That limit does not apply to `relay dead redrive`.
+    Pass IDs to resend specific jobs, or --since to resend all dead letters from that time onward, in order. Add
+    --delivered to resend the delivered jobs instead, optionally narrowed with --until and --topic.
+
+    Resent jobs count toward the tenant's endpoints.resends_per_hour limit. That limit does not apply to
+    `relay dead redrive`.
 
     \b
     Example: relay endpoint resend ep.3f9c0a51d2e47b8816aa --since 2h
+    Example: relay endpoint resend ep.3f9c0a51d2e47b8816aa --delivered --since 6h
     """
+    if delivered and (ids or since is None):
+        raise click.UsageError("--delivered requires --since, and cannot be combined with IDs")
+    if not delivered and (until, topic, cursor) != (None, None, None):
+        raise click.UsageError("--until, --topic and --cursor require --delivered")
     if bool(ids) == (since is not None):
         raise click.UsageError("pass either IDs or --since")
     counts = list[int]()
 
     def report() -> str:
-        total = resending.Resent(sum(counts), None)
-        return output.as_json(total) if as_json else f"{pluralize(total.resent, 'job')} will be sent again"
+        total = resending.Resent(sum(counts), cursor)
+        # Without the cursor, the next run would start over, and a range that exceeds the quota would never finish.
+        advice = f"; to resend the rest, repeat the command with --cursor {cursor}" if cursor else ""
+        return output.as_json(total) if as_json else f"{pluralize(total.resent, 'job')} will be sent again{advice}"
 
     async with open_for_endpoint(context, name, by, why) as scope:
         with report_on_error(lambda: report() if counts else None):
-            await (_resend_each(scope, name, ids, counts) if since is None else _resend_all(scope, name, since, counts))
+            if since is None:
+                await _resend_each(scope, name, ids, counts)
+            elif not delivered:
+                await _resend_all(scope, name, since, counts)
+            else:
+                while not counts or cursor is not None:
+                    batch = await resend_delivered(scope, name, DeliveredRange(since, until, topic), cursor)
+                    counts.append(batch.resent)
+                    cursor = batch.cursor
     click.echo(report())
 
 

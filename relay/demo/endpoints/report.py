@@ -9,6 +9,8 @@ from relay.demo.report import Latency, percentile
 CUSTOMERS = ("acme", "globex", "initech", "umbrella")
 #: The customer whose receiver has an outage.
 OUTAGE_CUSTOMER = "initech"
+#: The customer who loses their data at the end, and has their events resent.
+RESEND_CUSTOMER = "acme"
 CATALOG = ("order.created", "order.paid", "order.shipped")
 #: The topic of internal jobs. They have a tenant, but no customer may receive them: the topic is not in the catalog.
 INTERNAL_TOPIC = "order.scored"
@@ -36,6 +38,9 @@ class Summary:
 
     `caught_up` is the number of jobs that were queued for the failing customer when its outage ended, and `held_up` is
     the same number for all other customers. The latencies exclude the failing customer.
+
+    `resent` is the number of jobs that arrived again for the customer who lost their data, and `not_resent` is the
+    number that did not.
     """
 
     customers: int
@@ -51,11 +56,13 @@ class Summary:
     caught_up: int
     latency_ms: Latency
     latency_ms_in_outage: Latency
+    resent: int
+    not_resent: int
 
     @property
     def passed(self) -> bool:
         """Whether all guarantees held, and the outage actually rejected requests and delayed jobs."""
-        violations = self.lost + self.leaked + self.unverified + self.inversions + self.held_up
+        violations = self.lost + self.leaked + self.unverified + self.inversions + self.held_up + self.not_resent
         return violations == 0 and self.refused > 0 and self.caught_up > 0
 
     def as_json(self) -> dict[str, object]:
@@ -69,6 +76,7 @@ class Counters:
 
     events: dict[str, Event] = field(default_factory=dict)
     waiting: dict[str, Event] = field(default_factory=dict)
+    awaiting_resend: dict[str, Event] = field(default_factory=dict)
     delivered: Counter[str] = field(default_factory=Counter)
     rejected: Counter[str] = field(default_factory=Counter)
     outage: bool = False
@@ -78,6 +86,7 @@ class Counters:
     duplicates: int = 0
     held_up: int = 0
     caught_up: int = 0
+    resent: int = 0
     _versions: Counter[tuple[str, int]] = field(default_factory=Counter)
     _latencies_ms: dict[bool, list[float]] = field(default_factory=lambda: {False: [], True: []})
 
@@ -95,6 +104,9 @@ class Counters:
         elif self.outage and customer == OUTAGE_CUSTOMER:
             self.rejected[customer] += 1
             return False
+        elif headers.get("relay-redrive") == "true" and self.awaiting_resend.pop(key, None):
+            self.resent += 1
+            self._check_order(event)
         elif self.waiting.pop(key, None) is None:
             self.duplicates += 1
         else:
@@ -103,10 +115,19 @@ class Counters:
 
     def _accept(self, event: Event, now_s: float) -> None:
         self.delivered[event.tenant] += 1
-        self.inversions += event.version != self._versions[event.tenant, event.order] + 1
-        self._versions[event.tenant, event.order] = event.version
+        self._check_order(event)
         if event.tenant != OUTAGE_CUSTOMER:
             self._latencies_ms[self.outage].append((now_s - event.committed_s) * 1000)
+
+    def _check_order(self, event: Event) -> None:
+        self.inversions += event.version != self._versions[event.tenant, event.order] + 1
+        self._versions[event.tenant, event.order] = event.version
+
+    def lose_data(self, customer: str) -> None:
+        """Makes a customer forget all of their jobs, which must then arrive again in their original order."""
+        self.awaiting_resend = {key: event for key, event in self.events.items() if event.tenant == customer}
+        for event in self.awaiting_resend.values():
+            self._versions[customer, event.order] = 0
 
     def backlog(self) -> Counter[str]:
         """Returns the number of waiting jobs of each customer."""
@@ -134,4 +155,6 @@ class Counters:
             caught_up=self.caught_up,
             latency_ms=Latency(percentile(normal, 0.50), percentile(normal, 0.99)),
             latency_ms_in_outage=Latency(percentile(in_outage, 0.50), percentile(in_outage, 0.99)),
+            resent=self.resent,
+            not_resent=len(self.awaiting_resend),
         )

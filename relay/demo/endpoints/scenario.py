@@ -11,7 +11,7 @@ import psycopg
 from relay.demo.endpoints import portal
 from relay.demo.endpoints import view as tenants_view
 from relay.demo.endpoints.customers import serve_receivers
-from relay.demo.endpoints.report import CATALOG, CUSTOMERS, OUTAGE_CUSTOMER, Counters, Summary
+from relay.demo.endpoints.report import CATALOG, CUSTOMERS, OUTAGE_CUSTOMER, RESEND_CUSTOMER, Counters, Summary
 from relay.demo.endpoints.shop import Shop
 from relay.demo.fleet import Fleet, new_secret, secret_variable
 from relay.demo.view import View
@@ -24,11 +24,12 @@ GRACE_S = 60.0
 ROUND_S = 0.05
 # The fractions of the demo's duration spent before, during and after the outage.
 BEFORE, DURING, AFTER = 0.25, 0.4, 0.35
+UNFINISHED = "SELECT FROM outbox.job WHERE destination = %s AND finished_at IS NULL LIMIT 1"
 
 
 @dataclass
 class TenantsDemo:
-    """Runs the demo in three phases: before, during and after one customer's outage.
+    """Runs the demo in three phases: before, during and after one customer's outage. It ends with a resend.
 
     The outage lasts until its effects are observed, so a slow machine only makes the demo take longer.
     """
@@ -65,6 +66,7 @@ class TenantsDemo:
                 flush=True,
             )
             await self._run_phases(fleet, shop)
+            await self._resend(fleet, dsn, shop.endpoints[RESEND_CUSTOMER])
             await fleet.stop_replicas()
         return self.counters.summary()
 
@@ -84,6 +86,16 @@ class TenantsDemo:
         )
         await self._produce(fleet, shop, AFTER)
         await self._wait_until(fleet, lambda: not counters.waiting)
+
+    async def _resend(self, fleet: Fleet, dsn: str, endpoint: str) -> None:
+        # The receiver sees a request before its outcome is recorded, and only recorded deliveries are resent.
+        with psycopg.connect(dsn, autocommit=True) as connection:
+            await self._wait_until(fleet, lambda: not connection.execute(UNFINISHED, [endpoint]).rowcount)
+        self.counters.lose_data(RESEND_CUSTOMER)
+        self.view.note(f"{RESEND_CUSTOMER} lost its data; resending with `relay endpoint resend --delivered`")
+        # Use a thread, because the customers' receiver runs in this event loop.
+        await asyncio.to_thread(fleet.run_command, "endpoint", "resend", endpoint, "--delivered", "--since", "7d")
+        await self._wait_until(fleet, lambda: not self.counters.awaiting_resend)
 
     async def _produce(self, fleet: Fleet, shop: Shop, fraction: float) -> None:
         due_s = time.monotonic()
@@ -124,5 +136,6 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
             "insecure_http": True,
             "retry": {"max_attempts": 1000, "base_s": 0.2, "cap_s": 1},
             "probe_cap_s": 1,
+            "resends_per_hour": 1_000_000,
         },
     }

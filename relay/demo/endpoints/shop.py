@@ -24,6 +24,8 @@ class Shop:
     def __init__(self, connection: Connection, counters: Counters) -> None:
         self._connection = connection
         self._counters = counters
+        #: The name of each customer's endpoint.
+        self.endpoints: dict[str, str] = {}
         self._rng = random.Random()
         self._versions = Counter[tuple[str, int]]()
 
@@ -31,7 +33,8 @@ class Shop:
         """Switches to a role that can only insert jobs and manage endpoints, then adds an endpoint per customer."""
         await self._connection.execute(ROLE.encode())
         for customer, secret in secrets.items():
-            await self._connection.execute(ADD.encode(), [customer, url + customer, secret])
+            added = await self._connection.execute(ADD.encode(), [customer, url + customer, secret])
+            [(self.endpoints[customer],)] = await added.fetchall()
 
     async def change_orders(self) -> None:
         """Commits a job for each customer, and occasionally an internal job that no customer may receive."""

@@ -31,6 +31,13 @@ async def consume(
     return int(min(wanted, limit - used_before))
 
 
+async def remaining_resends(scope: TenantScope) -> tuple[int, float]:
+    """Returns the number of jobs that the tenant can still resend, and the seconds until the quota resets."""
+    rows = await scope.database.fetch("quota_usage", {"tenant": scope.tenant, "kind": "resend"})
+    used, left_s = rows[0] if rows else (0, _PERIOD_S)
+    return max(0, scope.policy.resends_per_hour - used), left_s
+
+
 async def charge_probe(scope: TenantScope, transaction: Transaction, before: Row, *, active: bool) -> bool:
     """Counts one use of the test quota for the probe (test request) that updating a failing endpoint triggers.
 

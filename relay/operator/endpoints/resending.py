@@ -46,7 +46,7 @@ async def resend(scope: TenantScope, job_id: int) -> EndpointJob:
         if job.topic not in {row.name for row in await transaction.fetch("catalogue", {})}:
             raise RelayError("the job's topic is no longer in the catalog, so it cannot be sent again")
         await quota.consume(scope, transaction, "resend")
-        if not await _redrive(scope, transaction, [job_id], delivered=True):
+        if not await redrive(scope, transaction, [job_id], delivered=True):
             raise RelayError("the job was skipped or erased, or has just been resent; nothing was changed")
     await notify_replicas(scope.database, [job.endpoint])
     return await find_job(scope, job_id)
@@ -71,7 +71,7 @@ async def resend_dead(
         }
         [(ids, last_scanned)] = await transaction.fetch("endpoint_dead_scan", {"tenant": scope.tenant, **scan})
         granted = await quota.consume(scope, transaction, "resend", min(len(ids), MAX_JOBS)) if ids else 0
-        resent = await _redrive(scope, transaction, ids[:granted], delivered=False) if ids else 0
+        resent = await redrive(scope, transaction, ids[:granted], delivered=False) if ids else 0
     if resent:
         await notify_replicas(scope.database, [name])
     next_cursor = ids[granted - 1] if granted < len(ids) else last_scanned
@@ -103,6 +103,7 @@ async def skip(scope: TenantScope, job_id: int) -> EndpointJob:
     return await find_job(scope, job_id)
 
 
-async def _redrive(scope: TenantScope, transaction: Transaction, ids: list[int], *, delivered: bool) -> int:
+async def redrive(scope: TenantScope, transaction: Transaction, ids: list[int], *, delivered: bool) -> int:
+    """Requeues jobs and returns their number. The caller must check that they are the tenant's, and consume quota."""
     rows = await transaction.fetch("redrive", {**scope.parameters, "ids": ids, "force": True, "delivered": delivered})
     return len(rows)

@@ -18,6 +18,7 @@ from relay.web.portal.connection_limit import ConnectionLimiter
 from relay.web.portal.endpoints import EndpointPages
 from relay.web.portal.events import EventPages
 from relay.web.portal.guard import Guard, PageRoute, PoolGetter, Wake
+from relay.web.portal.resend_delivered import ResendDeliveredPages
 from relay.web.portal.settings import SettingsPages
 from relay.web.portal.templating import Templating
 from relay.web.ui.environment import static_files
@@ -39,6 +40,7 @@ class Portal:
             *SettingsPages(endpoints, keys, templating).pages(),
             *EndpointPages(endpoints, keys, templating).pages(),
             *EventPages(endpoints, keys, templating).pages(),
+            *ResendDeliveredPages(endpoints, keys, templating).pages(),
         ]
         guard = Guard(policy, get_pool, ConnectionLimiter(MAX_CONNECTIONS), keys, templating, wake)
 

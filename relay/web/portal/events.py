@@ -1,7 +1,6 @@
 """The portal pages that list, retry, resend and skip events. "Event" is the portal's term for an endpoint's job."""
 
-import re
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, timedelta
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
@@ -14,20 +13,11 @@ from relay.operator.timeline.loader import load_records
 from relay.operator.timeline.requests import count_pruned_requests, number_requests
 from relay.web.portal.guard import PageRoute
 from relay.web.portal.messages import STATUSES
-from relay.web.portal.pages import Pages, conflict_on_error, parse_time_field
+from relay.web.portal.pages import Pages, conflict_on_error, parse_time_field, parse_until
 from relay.web.portal.request import PortalRequest
 
 _FILTERS = ("endpoint", "topic", "entity", "key", "since", "until", "status")
 _PAGE_SIZE = 25
-_TIME_OF_DAY = re.compile(r"[T ]\d\d:\d\d(?P<seconds>:\d\d)?$")
-
-
-def _parse_until(request: PortalRequest) -> datetime | timedelta | None:
-    """Parses the `until` field. The bound is inclusive, so it extends to the end of the given minute or second."""
-    until, time_of_day = parse_time_field(request, "until"), _TIME_OF_DAY.search(request.field("until"))
-    if not (time_of_day and isinstance(until, datetime)):
-        return until
-    return until.replace(second=until.second if time_of_day["seconds"] else 59, microsecond=999_999)
 
 
 async def _load_request_timeline(database: Database, job_id: int) -> Story:
@@ -63,7 +53,7 @@ class EventPages(Pages):
             idempotency_key=request.field("key") or None,
             status=STATUSES.get(request.field("status")),
             since=parse_time_field(request, "since"),
-            until=_parse_until(request),
+            until=parse_until(request),
         )
         page = await history.list_jobs(self.scope(request), job_filter, limit=_PAGE_SIZE, cursor=self.cursor(request))
         return self.templating.page(

@@ -1,6 +1,7 @@
 """The base class and helpers shared by the portal's page handlers."""
 
 import contextlib
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -17,6 +18,7 @@ from relay.web.portal.request import PortalRequest
 from relay.web.portal.templating import Templating
 
 CHANGE_FAILED_MESSAGE = "The endpoint could not be changed. Reopen it to see its status."
+_TIME_OF_DAY = re.compile(r"[T ]\d\d:\d\d(?P<seconds>:\d\d)?$")
 
 
 @dataclass(frozen=True)
@@ -62,6 +64,14 @@ def parse_time_field(request: PortalRequest, name: str) -> datetime | timedelta 
         return parse_time(request.field(name), end=name == "until") if request.field(name) else None
     except ValueError:
         raise HTTPException(400, "Enter a time such as 2026-01-31 08:00.") from None
+
+
+def parse_until(request: PortalRequest) -> datetime | timedelta | None:
+    """Parses the `until` field. The bound is inclusive, so it extends to the end of the given minute or second."""
+    until, time_of_day = parse_time_field(request, "until"), _TIME_OF_DAY.search(request.field("until"))
+    if not (time_of_day and isinstance(until, datetime)):
+        return until
+    return until.replace(second=until.second if time_of_day["seconds"] else 59, microsecond=999_999)
 
 
 @contextlib.contextmanager

@@ -15,7 +15,15 @@ from relay.web.admin.app import mount
 from relay.web.admin.service import AdminService
 from tests.integration.web.openapi import DOCUMENT, validate_response
 from tests.support.endpoints.policy import POLICY, policy
-from tests.support.endpoints.rows import BLOCKING, URL, create_endpoint, dump_endpoints, job, record_failure
+from tests.support.endpoints.rows import (
+    BLOCKING,
+    URL,
+    create_endpoint,
+    delivered_ago,
+    dump_endpoints,
+    job,
+    record_failure,
+)
 from tests.support.queries import Connection, rows
 from tests.support.receiver import Receiver
 from tests.support.web.dashboard import ENDPOINTS_TOKEN, TOKENS, ServedDashboard, log_in, site
@@ -261,3 +269,16 @@ async def test_portal_link_includes_theme_options_and_an_unknown_theme_is_reject
     chosen = await application.post(path, json={"theme": "dark", "hide_header": True})
     assert "/open?look=dark-bare#" in chosen.json()["url"]
     assert (await application.post(path, json={"theme": "blue"})).json()["field"] == "theme"
+
+
+async def test_resend_selects_delivered_jobs_only_with_the_delivered_option(
+    application: httpx.AsyncClient, owned: Owned, connection: Connection
+) -> None:
+    wanted = await job(connection, "acme", delivered_ago("3 h"))
+    await job(connection, "acme", delivered_ago("3 h"), topic="invoice.sent")
+    await job(connection, "acme", delivered_ago("1 h"))
+    path = f"{API}/v1/tenants/acme/endpoints/{owned.name}/resend"
+    body = {"since": "6h", "until": "2h", "topic": "order.paid"}
+    assert (await application.post(path, json=body)).json()["field"] == "until"
+    assert (await application.post(path, json={**body, "delivered": True})).json() == {"resent": 1, "cursor": None}
+    assert await rows(connection, "SELECT id FROM outbox.job WHERE status = 'pending'") == [(wanted,)]

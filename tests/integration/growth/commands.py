@@ -183,6 +183,7 @@ CHANGES = [
         "resume billing --now",
         "endpoint retry {down}",
         "endpoint resend {down} --since 1d",
+        "endpoint resend {down} --delivered --since 1d --until 1h --topic order.paid",
         "replay --destination search --since 1d --yes",
         "replay show {replay}",
         "replay stop {replay}",

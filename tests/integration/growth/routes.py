@@ -46,6 +46,7 @@ _NAMED = {
 # The query parameters that each route requires.
 _NEEDED = {
     "/entity": {"key": "one"},
+    "/endpoints/{endpoint}/resend/delivered": {"since": "1d"},
     "/replays/new": {"destination": "billing", "since": "1d"},
     **{
         f"/{path}": {"all": "1"} for path in ("dead/redrive", "dead/discard", "jobs/retry", "jobs/cancel", "jobs/erase")
@@ -78,8 +79,9 @@ def _admin_query_parameters() -> dict[str, Sequence[str]]:
 
 #: The query parameters of each route, keyed by method and path.
 ADMIN = _admin_query_parameters()
+_PORTAL_FILTERS = {"/events": events._FILTERS, "/endpoints/{endpoint}/resend/delivered": ("since", "until", "topic")}
 PORTAL = {
-    f"{page.method} {page.path}": events._FILTERS if page.path == "/events" else ()
+    f"{page.method} {page.path}": _PORTAL_FILTERS.get(page.path, ()) if page.method == "GET" else ()
     for page in Portal(None, portal.policy(), POLICY).pages
 }
 
@@ -174,6 +176,7 @@ CHANGES = [
             "POST /endpoints/new": {"url": _NOWHERE, "topics": "order.paid"},
             "POST /endpoints/{down}/retry": {},
             "POST /endpoints/{down}/resend": {"since": "2020-01-01"},
+            "POST /endpoints/{down}/resend/delivered": {"since": "2020-01-01"},
             "POST /endpoints/{down}/secret": {},
             "POST /endpoints/{down}/settings": {"url": _NOWHERE, "topics": "order.paid"},
             "POST /endpoints/{down}/test": {},

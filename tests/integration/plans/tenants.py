@@ -32,4 +32,14 @@ CASES: dict[str, Parameters] = {
     "endpoint_holders": {**SCAN, "name": NAME},
     "lane_first_jobs": {"name": NAME, "entity_key": "order-7", "limit": 10},
     "endpoint_dead_scan": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
+    "endpoint_delivered_bounds": {**SCAN, "since": "infinity"},
+    "endpoint_delivered_scan": {
+        **SCAN,
+        "name": NAME,
+        "after": 190,
+        "last_id": 200,
+        "since": "-infinity",
+        "until": "infinity",
+        "topics": ["order.paid"],
+    },
 }

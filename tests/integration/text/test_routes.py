@@ -69,6 +69,7 @@ PORTAL_FIELDS: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "/test": {"POST": ("topic",)},
     "/events": {"GET": ("endpoint", "topic", "entity", "key", "since", "until", "status", "after")},
     "{endpoint}/resend": {"POST": ("since", "after")},
+    "/resend/delivered": {"GET": ("since", "until", "topic"), "POST": ("since", "until", "topic", "after")},
     "/": {"GET": ("done",)},
 }
 

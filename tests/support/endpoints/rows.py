@@ -19,6 +19,11 @@ BACKING_OFF = {"claims": "3", "attempts": "3", "run_at": "now() + interval '6 h'
 EARLY_TRY_DUE = {**BACKING_OFF, "run_at": "now() - interval '1 min'", "planned_at": "now() + interval '6 h'"}
 
 
+def delivered_ago(age: str) -> dict[str, str]:
+    """Returns the state of a job that was created and delivered `age` ago, such as "3 h"."""
+    return {**DONE, **dict.fromkeys(("created_at", "finished_at"), f"now() - interval '{age}'")}
+
+
 def with_policy(scope: TenantScope, **settings: Any) -> TenantScope:
     """Returns a copy of the tenant scope with the given policy settings changed."""
     return dataclasses.replace(scope, policy=dataclasses.replace(scope.policy, **settings))

@@ -73,6 +73,7 @@ def test_demo_with_tenants_leaks_no_events_and_delivers_all_events_in_order(fold
     summary = json.loads(output.splitlines()[-1])
     assert [summary[key] for key in ("lost", "leaked", "unverified", "inversions", "held_up")] == [0] * 5
     assert summary["delivered"] == summary["committed"] > summary["caught_up"] > 0
+    assert (summary["resent"], summary["not_resent"]) == (summary["committed"] / summary["customers"], 0)
     assert processes_in(folder) == []
     assert list(folder.iterdir()) == []
 

@@ -32,3 +32,19 @@ def test_summary_detects_leaked_reordered_and_delayed_events_during_the_outage(
     summary = tally.summary()
     assert summary.passed == (broken is None)
     assert broken is None or getattr(summary, broken) > 0
+
+
+@pytest.mark.parametrize(
+    ("resent", "inversions", "not_resent"), [((FIRST, SECOND), 0, 0), ((SECOND, FIRST), 2, 0), ((FIRST,), 0, 1)]
+)
+def test_summary_detects_reordered_and_missing_events_in_a_resend(
+    resent: tuple[dict[str, str], ...], inversions: int, not_resent: int
+) -> None:
+    tally = Counters()
+    for version, headers in enumerate((FIRST, SECOND), 1):
+        tally.record_commit(headers["idempotency-key"], Event("acme", 7, version, 0))
+        tally.record_request("acme", headers, verified=True, now_s=1)
+    tally.lose_data("acme")
+    for headers in resent:
+        tally.record_request("acme", headers | {"relay-redrive": "true"}, verified=True, now_s=2)
+    assert (tally.summary().inversions, tally.summary().not_resent) == (inversions, not_resent)

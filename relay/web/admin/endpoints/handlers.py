@@ -8,6 +8,7 @@ from starlette.exceptions import HTTPException
 
 from relay.endpoints import erasure
 from relay.endpoints.scope import TenantScope, check_text
+from relay.errors import InvalidFieldError
 from relay.operator.endpoints import (
     administration,
     catalog,
@@ -15,6 +16,7 @@ from relay.operator.endpoints import (
     history,
     outcomes,
     resending,
+    resending_delivered,
     retrying,
     secret_rotation,
     trial,
@@ -151,11 +153,18 @@ class TenantApi(DatabaseHandlers):
     async def resend_dead(
         self, parameters: EndpointParams, body: inputs.ResendBody, caller: Caller
     ) -> resending.Resent:
-        """Send the dead jobs of an endpoint again, in order.
+        """Send the dead jobs of an endpoint again, or a time range of its delivered jobs, in order.
 
-        One request takes at most 500 jobs. Continue until `cursor` is null. See `endpoints.resends_per_hour`.
+        One request takes at most 500 jobs, and may take none. Repeat it with the same fields and the returned `cursor`
+        until `cursor` is null. See `endpoints.resends_per_hour`.
         """
         since, scope = inputs.parse_time_field("since", body.since), self._scope(parameters, caller)
+        if body.delivered:
+            until = None if body.until is None else inputs.parse_time_field("until", body.until)
+            selection = resending_delivered.DeliveredRange(since, until, body.topic)
+            return await resending_delivered.resend_delivered(scope, parameters.name, selection, body.cursor)
+        if body.until is not None or body.topic is not None:
+            raise InvalidFieldError("topic" if body.until is None else "until", "requires `delivered` to be true")
         return await resending.resend_dead(scope, parameters.name, since=since, cursor=body.cursor)
 
     @post(f"{_ENDPOINT}/retry", "retryEndpoint", body=AuditBody)

@@ -140,8 +140,14 @@ class SendTestBody(AuditBody):
 
 class ResendBody(AuditBody):
     since: Annotated[str, schema_doc(examples=["2h"])]
-    """Died since: ISO 8601, or an age such as 30m, 2h, 7d."""
+    """Died since, or with `delivered`, inserted since: ISO 8601, or an age such as 30m, 2h, 7d."""
     cursor: _NextCursor = None
+    delivered: bool = False
+    """Resend delivered jobs instead of dead jobs."""
+    until: str | None = None
+    """Inserted until, in the same formats. A date includes its day. Requires `delivered`."""
+    topic: str | None = None
+    """A topic, or a pattern such as `order.*`. Requires `delivered`."""
 
 
 class LinkBody(Input):

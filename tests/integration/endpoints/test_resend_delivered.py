@@ -1,0 +1,161 @@
+"""Resending a time range of an endpoint's delivered jobs."""
+
+import re
+from datetime import timedelta
+
+import pytest
+
+from relay.errors import InvalidFieldError, NotFoundError, QuotaExceededError
+from relay.operator.endpoints import resending, resending_delivered
+from relay.operator.endpoints.resending import Resent
+from relay.operator.endpoints.resending_delivered import DeliveredRange, preview, resend_delivered
+from tests.integration.endpoints.commands import run_json, run_text
+from tests.support.endpoints.installation import SECTION
+from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, delivered_ago, job, with_policy
+from tests.support.queries import rows
+
+HOUR = timedelta(hours=1)
+LAST_HOUR = DeliveredRange(HOUR)
+DELIVER = """
+UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now(), claims = claims + 1, attempts = 1
+ WHERE status = 'pending' RETURNING id
+"""
+
+
+@pytest.fixture
+async def name(acme):
+    return await create_endpoint(acme)
+
+
+@pytest.fixture
+def _small_batches(monkeypatch):
+    monkeypatch.setattr(resending, "MAX_JOBS", 2)
+    monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 3)
+
+
+async def queued(connection):
+    return [each for (each,) in await rows(connection, "SELECT id FROM outbox.job WHERE redrive ORDER BY id")]
+
+
+async def test_resend_selects_by_creation_time_and_topic(acme, name, connection):
+    await job(connection, "acme", {**DONE, "created_at": "now() - interval '7 h'"})
+    wanted = await job(connection, "acme", delivered_ago("5 h"))
+    await job(connection, "acme", delivered_ago("4 h"), topic="invoice.sent")
+    await job(connection, "acme", DONE)
+    assert await resend_delivered(acme, name, DeliveredRange(6 * HOUR, HOUR, "order.*")) == Resent(1, None)
+    assert await queued(connection) == [wanted]
+
+
+async def test_resend_excludes_other_tenants_endpoints_and_destinations(acme, globex, connection):
+    name = await create_endpoint(acme, topics=["order.paid"])
+    await create_endpoint(acme, topics=["invoice.sent"])
+    await create_endpoint(globex)
+    own = await job(connection, "acme", DONE)
+    await job(connection, "acme", DONE, topic="invoice.sent")
+    await job(connection, "acme", DONE, destination="billing")
+    await job(connection, "globex", DONE)
+    with pytest.raises(NotFoundError):
+        await resend_delivered(globex, name, LAST_HOUR)
+    await resend_delivered(acme, name, LAST_HOUR)
+    assert await queued(connection) == [own]
+
+
+async def test_resend_skips_jobs_that_are_undelivered_erased_or_unsendable(acme, name, connection, installation):
+    for state in ({}, DEAD, {**DONE, "payload": "NULL"}):
+        await job(connection, "acme", state)
+    await job(connection, "acme", DONE, topic="invoice.sent")
+    await connection.execute("DELETE FROM outbox.topic WHERE name = 'invoice.sent'")
+    await run_text(installation, f"job erase {await job(connection, 'acme', DONE)} --why asked --yes")
+    assert await resend_delivered(acme, name, LAST_HOUR) == Resent(0, None)
+    assert await rows(connection, "SELECT FROM outbox.tenant_allowance") == []
+
+
+@pytest.mark.usefixtures("_small_batches")
+async def test_cursor_ends_and_resends_each_job_once_while_jobs_are_delivered_and_inserted(acme, name, connection):
+    ids = [await job(connection, "acme", DONE) for _ in range(7)]
+    resent, cursor = [], None
+    for _ in range(4):
+        cursor = (await resend_delivered(acme, name, LAST_HOUR, cursor)).cursor
+        resent += sorted(each for (each,) in await rows(connection, DELIVER))
+        for _ in range(3):
+            await job(connection, "acme", DONE)
+    assert (resent, cursor) == (ids, None)
+
+
+@pytest.mark.usefixtures("_small_batches")
+async def test_cursor_continues_after_retention_has_deleted_jobs(acme, name, connection):
+    ids = [await job(connection, "acme", DONE) for _ in range(5)]
+    first = await resend_delivered(acme, name, LAST_HOUR)
+    await connection.execute("DELETE FROM outbox.job WHERE id <> %s", [ids[3]])
+    assert await resend_delivered(acme, name, LAST_HOUR, first.cursor) == Resent(1, None)
+
+
+async def test_relative_range_does_not_move_between_calls(acme, name, connection):
+    ids = [await job(connection, "acme", DONE) for _ in range(2)]
+    first = await resend_delivered(with_policy(acme, resends_per_hour=1), name, LAST_HOUR)
+    # This time was within the last hour at the first call, but not at the second.
+    await connection.execute("UPDATE outbox.job SET created_at = now() - interval '1 h'")
+    await resend_delivered(acme, name, LAST_HOUR, first.cursor)
+    assert await queued(connection) == ids
+
+
+@pytest.mark.usefixtures("_small_batches")
+async def test_scan_skips_older_history_but_finds_a_job_before_a_long_transaction(acme, name, connection):
+    for _ in range(9):
+        await job(connection, "acme", delivered_ago("3 h"))
+    await job(connection, "acme", DONE)
+    await job(connection, "acme", {**DONE, "created_at": "now() - interval '3 h'"})
+    assert await resend_delivered(acme, name, LAST_HOUR) == Resent(1, None)
+
+
+async def test_resend_stops_at_the_hourly_limit_and_continues_in_the_next_hour(acme, name, connection):
+    ids, limited = [await job(connection, "acme", DONE) for _ in range(3)], with_policy(acme, resends_per_hour=2)
+    first = await resend_delivered(limited, name, LAST_HOUR)
+    with pytest.raises(QuotaExceededError):
+        await resend_delivered(limited, name, LAST_HOUR, first.cursor)
+    assert await queued(connection) == ids[:2]
+    await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
+    assert await resend_delivered(limited, name, LAST_HOUR, first.cursor) == Resent(1, None)
+
+
+@pytest.mark.parametrize(
+    ("selection", "cursor", "field"),
+    [
+        (DeliveredRange(HOUR, 2 * HOUR), None, "until"),
+        (DeliveredRange(HOUR, topic="order.piad"), None, "topic"),
+        (DeliveredRange(HOUR, topic=""), None, "topic"),
+        *((LAST_HOUR, cursor, "cursor") for cursor in ("7", "x" * 57, "1" * 57)),
+    ],
+)
+async def test_invalid_input_names_its_field(acme, name, selection, cursor, field):
+    with pytest.raises(InvalidFieldError) as raised:
+        await resend_delivered(acme, name, selection, cursor)
+    assert raised.value.field == field
+
+
+@pytest.mark.usefixtures("_small_batches")
+@pytest.mark.parametrize(("omitted_at", "omits_newer"), [(0, False), (1, True), (7, True)])
+async def test_preview_counts_across_batches_and_reports_only_newer_omitted_jobs(
+    acme, name, connection, omitted_at, omits_newer
+):
+    for place in range(8):
+        await job(connection, "acme", DONE, topic="invoice.sent" if place == omitted_at else "order.paid")
+    found = await preview(acme, name, DeliveredRange(HOUR, topic="order.paid"))
+    assert (found.jobs, found.is_complete, found.omits_newer) == (7, True, omits_newer)
+
+
+async def test_command_prints_a_cursor_at_the_hourly_limit_and_continues_from_it(name, connection, installation):
+    ids = [await job(connection, "acme", DONE) for _ in range(3)]
+    await job(connection, "acme", DONE, topic="invoice.sent")
+    installation.configure({}, endpoints={**SECTION, "resends_per_hour": 2})
+    line = f"endpoint resend {name} --delivered --since 1h --until 0s --topic order.paid"
+    [cursor] = re.findall(r"2 jobs will be sent again.* --cursor (\d+)", await run_text(installation, line, code=5))
+    await connection.execute(DELIVER)
+    await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
+    assert await run_json(installation, f"{line} --cursor {cursor}") == {"resent": 1, "cursor": None}
+    assert await queued(connection) == ids
+
+
+@pytest.mark.parametrize("options", ["--delivered", "7 --delivered", "--since 1h --topic a", "--since 1h --until 1m"])
+async def test_command_rejects_an_incomplete_selection(name, installation, options):
+    assert "--delivered" in await run_text(installation, f"endpoint resend {name} {options}", code=2)

@@ -1,0 +1,72 @@
+"""The portal page that previews and resends a time range of delivered events."""
+
+import re
+
+import pytest
+
+from relay.operator.endpoints import resending, resending_delivered
+from tests.support.endpoints.policy import POLICY
+from tests.support.endpoints.rows import DONE, create_endpoint, delivered_ago, job
+from tests.support.queries import value
+from tests.support.web.portal import text
+
+QUEUED = "SELECT count(*) FROM outbox.job WHERE status = 'pending'"
+USE_QUOTA = "INSERT INTO outbox.tenant_allowance VALUES ('acme', 'resend', %s, now() + interval '30 min')"
+
+
+@pytest.fixture
+async def path(acme, connection):
+    """The page of an endpoint with an event from 2020, and three events from the last six hours."""
+    name = await create_endpoint(acme)
+    await job(connection, "acme", {**DONE, "created_at": "'2020-02-03 04:05Z'", "finished_at": "'2020-02-03 04:06Z'"})
+    await job(connection, "acme", delivered_ago("5 h"))
+    await job(connection, "acme", delivered_ago("3 h"))
+    await job(connection, "acme", DONE, topic="invoice.sent")
+    return f"/endpoints/{name}/resend/delivered"
+
+
+def hidden_fields(page):
+    return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page.text))
+
+
+async def test_preview_shows_the_count_the_history_and_the_deduplication_note(customer, path, connection):
+    page = await customer.read(path)
+    assert re.search(r"Selected\s*3 events.*History goes back to\s*2020-02-03.*deduplicates will ignore", page)
+    assert "old data" not in page
+    assert await value(connection, QUEUED) == 0
+
+
+@pytest.mark.parametrize("query", ["until=1h", "topic=order.paid"])
+async def test_preview_warns_if_the_selection_omits_newer_events(customer, path, query):
+    assert "omits newer events" in await customer.read(f"{path}?{query}")
+
+
+@pytest.mark.parametrize(("remaining", "warns"), [(2, True), (3, False)])
+async def test_preview_warns_if_the_selection_exceeds_the_remaining_limit(customer, path, connection, remaining, warns):
+    await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - remaining])
+    assert (f"exceeds your remaining hourly limit of {remaining} events" in await customer.read(path)) == warns
+
+
+async def test_preview_of_a_large_history_shows_a_lower_bound(customer, path, monkeypatch):
+    monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 1)
+    monkeypatch.setattr(resending_delivered, "MAX_BATCHES", 2)
+    assert re.search("At least 2 events.*too many events to count", await customer.read(path))
+
+
+async def test_one_confirmation_resends_the_previewed_selection_in_batches(customer, path, connection, monkeypatch):
+    monkeypatch.setattr(resending, "MAX_JOBS", 1)
+    page = await customer.post(path, hidden_fields(await customer.get(f"{path}?topic=order.paid")))
+    assert "2 events will be sent again" in text(page)
+    assert await value(connection, QUEUED) == 2
+
+
+async def test_resend_keeps_its_position_while_the_hourly_limit_is_reached(customer, path, connection):
+    await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
+    page = await customer.post(path, {"since": "6h"})
+    assert re.search(r"2 events will be sent again.*Selected\s*1 event.*limit of 0 events", text(page))
+    page = await customer.post(path, hidden_fields(page))
+    await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
+    await connection.execute(
+        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE status = 'pending'"
+    )
+    assert "1 event will be sent again" in text(await customer.post(path, hidden_fields(page)))

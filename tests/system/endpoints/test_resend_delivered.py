@@ -1,0 +1,75 @@
+"""A running replica delivers a resent time range in order, without delaying other tenants."""
+
+import asyncio
+
+import pytest
+
+from tests.support.endpoints.installation import enable
+from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
+from tests.support.queries import until
+from tests.support.receiver import accept
+
+ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
+
+
+async def resend(installation, name):
+    done = await installation.command("endpoint", "resend", name, "--delivered", "--since", "1h")
+    assert done.code == 0, done.error
+
+
+def hold_acme(receiver):
+    """Makes acme's requests wait until the returned event is set."""
+    released = asyncio.Event()
+
+    async def answer(arrival):
+        if arrival.path == "/acme":
+            await released.wait()
+        return await accept(arrival)
+
+    receiver.answer = answer
+    return released
+
+
+async def test_resent_jobs_follow_the_running_job_and_precede_waiting_jobs(installation, connection, receiver):
+    await enable(installation)
+    name = await add(connection, "acme", receiver.url("/acme"))
+    for number in range(3):
+        await insert(connection, "acme", number, "order-1")
+    await installation.start()
+    await until(connection, ALL_DONE)
+    released = hold_acme(receiver)
+    running = await insert(connection, "acme", 3, "order-1")
+    await insert(connection, "acme", 4, "order-1")
+    await wait_for_status(connection, running, "running")
+
+    await resend(installation, name)
+    released.set()
+
+    arrivals = await receiver.wait_for(8)
+    assert numbers(arrivals) == [0, 1, 2, 3, 0, 1, 2, 4]
+    assert [each.key for each in arrivals[4:7]] == [each.key for each in arrivals[:3]]
+    assert [each.headers.get("Relay-Redrive") for each in arrivals[3:]] == [None, "true", "true", "true", None]
+
+
+@pytest.mark.slow
+async def test_large_resend_keeps_ordering_across_batches_and_blocks_no_other_tenant(
+    installation, connection, receiver
+):
+    await enable(installation)
+    name = await add(connection, "acme", receiver.url("/acme"))
+    await add(connection, "globex", receiver.url("/globex"))
+    await connection.execute(
+        "INSERT INTO outbox.job (tenant, topic, entity_key, payload) SELECT 'acme', 'order.paid', 'order-' || n % 100,"
+        " json_build_object('n', n) FROM generate_series(0, 599) n;"
+        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()"
+    )
+    released = hold_acme(receiver)
+    await installation.start()
+
+    await resend(installation, name)
+    await receiver.wait_arrived(1)
+    await wait_for_status(connection, await insert(connection, "globex"), "done")
+    released.set()
+
+    resent = numbers(each for each in await receiver.wait_for(601) if each.path == "/acme")
+    assert sorted(resent, key=lambda n: n % 100) == sorted(range(600), key=lambda n: n % 100)
