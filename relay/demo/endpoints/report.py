@@ -104,7 +104,8 @@ class Counters:
         elif self.outage and customer == OUTAGE_CUSTOMER:
             self.rejected[customer] += 1
             return False
-        elif headers.get("relay-redrive") == "true" and self.awaiting_resend.pop(key, None):
+        elif headers.get("relay-redrive") == "true" and key in self.awaiting_resend:
+            del self.awaiting_resend[key]
             self.resent += 1
             self._check_order(event)
         elif self.waiting.pop(key, None) is None:

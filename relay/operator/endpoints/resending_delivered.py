@@ -127,7 +127,8 @@ async def _prepare(
         [(now,)] = await scope.database.fetch("now", {})
     else:
         now = _EPOCH + position.started_us * _MICROSECOND
-    since, until = (now - at if isinstance(at, timedelta) else at for at in (selection.since, selection.until))
+    since = now - selection.since if isinstance(selection.since, timedelta) else selection.since
+    until = now - selection.until if isinstance(selection.until, timedelta) else selection.until
     if until is not None and until < since:
         raise InvalidFieldError("until", "the range ends before it begins; choose a later end or an earlier start")
     # A job whose topic has left the catalog would be discarded as forbidden.

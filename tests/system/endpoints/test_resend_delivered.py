@@ -51,7 +51,7 @@ async def test_resent_jobs_follow_the_running_job_and_precede_waiting_jobs(insta
     assert [each.headers.get("Relay-Redrive") for each in arrivals[3:]] == [None, "true", "true", "true", None]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_large_resend_keeps_ordering_across_batches_and_blocks_no_other_tenant(
     installation, connection, receiver
 ):
