@@ -159,7 +159,7 @@ COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --python-vers
 requirements: $(UV) ## regenerate the pinned requirements*.txt files (UPGRADE=1 upgrades to the latest versions)
 	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements-dev.txt
 	$(COMPILE) pyproject.toml --extra demo --group build -c requirements-dev.txt -o requirements-demo.txt
-	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
+	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra schemas --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o benchmarks/peers/requirements.txt
 	$(COMPILE) --group pyproject.toml:pgrelay -o benchmarks/peers/requirements-pgrelay.txt

@@ -25,6 +25,7 @@ from relay.operator.check.citus import CitusChecker
 from relay.operator.check.configuration import check_configuration, config_error_results
 from relay.operator.check.database import REACHABLE, check_database
 from relay.operator.check.identities import check_identities
+from relay.operator.check.topic_schemas import check_topic_schemas
 from relay.operator.check_result import CheckResult
 from relay.operator.endpoints.proxy_check import check_proxy
 from relay.operator.multidb.check import CrossDatabaseCheck, results_by_database
@@ -46,7 +47,7 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
 
     The checks cover the configuration, database connection, schema, privileges, clocks and LISTEN/NOTIFY. The command
     also verifies that the running replicas serve every registered destination, and fetches credentials for each
-    destination that uses a cloud identity.
+    destination that uses a cloud identity. It validates each topic's JSON Schema and example.
 
     The output includes the problems (findings) that `relay status` reports. With --json, they are in the `findings`
     key.
@@ -64,6 +65,7 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     except ConfigError as error:
         return _print_results(config_error_results(error), as_json=as_json)
     results, destinations = check_configuration(settings)
+    results += check_topic_schemas(settings)
     results += await check_identities(destinations)
     results += await check_proxy(settings)
     results += await check_wake(settings)

@@ -56,6 +56,9 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
     "Customer webhooks": {
         "endpoint": CommandEntry("endpoints:endpoint", "Manage your customers' webhook endpoints."),
         "portal": CommandEntry("serve:portal", "Serve the self-service customer portal.", takes_database=False),
+        "export-topics": CommandEntry(
+            "export_topics:export_topics", "Print the topic catalog as an OpenAPI document.", takes_database=False
+        ),
     },
     "After a restore": {
         "advance-ids": CommandEntry("ids:advance_ids", "Advance the job id sequence so that ids are not reused."),

@@ -57,7 +57,7 @@ class Environment(EnvSettingsSource):
             decoded = super().decode_complex_value(field_name, field, value)
         except (ValueError, RecursionError):
             return value
-        return decoded if _is_within_depth(decoded, MAX_DEPTH) else value
+        return decoded if is_within_depth(decoded, MAX_DEPTH) else value
 
     def override(self, content: Mapping[str, Any]) -> dict[str, Any]:
         """Return the file's `content` with the overrides applied. A variable replaces a key's entire value."""
@@ -84,10 +84,10 @@ def apply_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
     return {**{name: environ[alias] for alias, name in _CHART_VARIABLES.items() if alias in environ}, **environ}
 
 
-def _is_within_depth(value: object, levels: int) -> bool:
+def is_within_depth(value: object, levels: int) -> bool:
     """Whether `value` is nested less than `levels` deep."""
     items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return levels > 0 and all(_is_within_depth(item, levels - 1) for item in items)
+    return levels > 0 and all(is_within_depth(item, levels - 1) for item in items)
 
 
 def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:

@@ -145,6 +145,11 @@ def is_in_filter(path: KeyPath) -> bool:
     return is_destination_filter or path_in_request(path)[:1] in {("when",), ("success_when",)}
 
 
+def is_in_schema(path: KeyPath) -> bool:
+    """Whether `path` is, or is nested under, the `schema` of a topic."""
+    return path[:2] == ("endpoints", "topics") and path[3:4] == ("schema",)
+
+
 def path_in_request(path: KeyPath) -> KeyPath:
     """Return a key's path relative to its `requests` entry or `otherwise` request. It is empty for other keys."""
     if path[:3:2] != ("destinations", "requests"):

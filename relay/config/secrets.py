@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from relay.config.errors import KeyPath, is_in_body, path_in_request
+from relay.config.errors import KeyPath, is_in_body, is_in_schema, path_in_request
 from relay.text.encoding import BOM, detect_encoding
 
 REFERENCE_SYNTAX = "{env: NAME} or {file: PATH}"
@@ -122,6 +122,8 @@ def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
     # references.
     if path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments"):
         return len(value) == 1 and len(path) > 4
+    if is_in_schema(path):  # customers see schemas, and a `default` such as {env: PROD} is data
+        return False
     if path_in_request(path) == ("query",):  # {env: staging} is a query parameter
         return False
     return len(value) == 1 and (path[-1:] != ("headers",) or is_in_body(path))

@@ -8,7 +8,7 @@ from enum import Enum, auto
 
 from yaml import ScalarNode
 
-from relay.config.errors import KeyPath, is_in_body, is_in_filter, is_in_query
+from relay.config.errors import KeyPath, is_in_body, is_in_filter, is_in_query, is_in_schema
 from relay.config.yaml_scalars import ScalarValue, lost_digits_message
 
 # Matches a YAML comment that was probably meant as part of the value: either no space follows the "#", or the comment
@@ -41,7 +41,7 @@ def value_kind(path: KeyPath) -> ValueKind:
     """Return the kind of value that the setting at `path` accepts."""
     is_example = path[:2] == ("endpoints", "topics") and path[3:4] == ("example",)
     is_argument = path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments")
-    if is_in_filter(path) or is_in_body(path) or is_example or is_argument:
+    if is_in_filter(path) or is_in_body(path) or is_in_schema(path) or is_example or is_argument:
         return ValueKind.JSON
     if is_in_query(path):
         return ValueKind.QUERY

@@ -29,10 +29,11 @@ _EXPECTED_SETTINGS = "the file must be a mapping of settings, such as `destinati
 _EXPECTED_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
 
 
-def read_text(path: Path) -> str:
+def read_text(path: Path, *, too_large: str = "this is not a relay configuration") -> str:
     """Return the file's text, without a byte order mark.
 
-    Raises ConfigError if the file cannot be read, is over 1 MiB, or is not UTF-8, UTF-16 or UTF-32.
+    Raises ConfigError if the file cannot be read, is over 1 MiB, or is not UTF-8, UTF-16 or UTF-32. `too_large` is
+    the advice for a file over the limit.
     """
     try:
         with path.open("rb") as stream:
@@ -40,7 +41,7 @@ def read_text(path: Path) -> str:
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     if len(data) > MAX_BYTES:
-        raise ConfigError(f"{path}: over {MAX_BYTES} bytes; this is not a relay configuration")
+        raise ConfigError(f"{path}: over {MAX_BYTES} bytes; {too_large}")
     encoding = detect_encoding(data)
     try:
         return data.decode(encoding).lstrip(BOM)
@@ -51,13 +52,14 @@ def read_text(path: Path) -> str:
 
 
 def parse_mapping(
-    file: str, text: str, known_keys: Container[str], *, is_filter: bool = False
+    file: str, text: str, known_keys: Container[str], *, is_filter: bool = False, expected: str = _EXPECTED_SETTINGS
 ) -> tuple[dict[str, Any], ConfigOrigin]:
     """Parse `text` as a YAML mapping, and return it with its keys' line numbers. Empty text gives an empty mapping.
 
     Raises ConfigError for invalid YAML, a root that is not a mapping, duplicate or non-string keys, unknown tags, and
     excessive alias expansion. Errors quote only keys, because a value may be a secret. Only `known_keys` may appear
-    without a colon. If `is_filter` is true, the text is a payload filter instead of a configuration file.
+    without a colon. If `is_filter` is true, the text is a payload filter instead of a configuration file. `expected`
+    is the error message for a root that is not a mapping.
     """
     try:
         document = parse(text)
@@ -65,7 +67,7 @@ def parse_mapping(
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, ConfigOrigin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise InvalidYamlError(_line(node), _EXPECTED_FILTER if is_filter else _EXPECTED_SETTINGS)
+            raise InvalidYamlError(_line(node), _EXPECTED_FILTER if is_filter else expected)
         reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter)
         content = reader.mapping(node, ())
     except InvalidYamlError as error:

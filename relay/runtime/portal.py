@@ -11,6 +11,7 @@ from functools import partial
 
 from relay.config import Settings
 from relay.config.endpoints.keyring import Keyring
+from relay.config.endpoints.schemas import load_schemas
 from relay.config.sections import DatabaseSection
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
@@ -84,11 +85,14 @@ async def serve(
     if policy is None or endpoints is None:
         raise ConfigError("portal: requires portal.url and the endpoints section")
     Keyring(endpoints.keys)  # fails early if the optional encryption dependency is missing
+    schemas, problems = await asyncio.to_thread(load_schemas, settings.endpoints.topics)
+    for problem in problems:
+        event(logging.WARNING, "topic_schema_skipped", why=settings.origin.format_problem(problem))
     request_s = _REQUEST_TIMEOUT_S + endpoints.template.deadline_s
     pools = DatabasePools(directory, _pool)
     on_use = _PruneOnUse(pools) if settings.database.sleeps else None
     get = on_use.get if on_use else pools.get
-    portal = Portal(SwitchoverPools(directory, get).get if standalone else get, policy, endpoints, wake)
+    portal = Portal(SwitchoverPools(directory, get).get if standalone else get, policy, endpoints, wake, schemas)
     async with (
         pools.open(),
         serve_portal(portal.application, host=host, port=port, connections=MAX_CONNECTIONS, request_s=request_s),

@@ -146,6 +146,10 @@ class JobStore:
         """Returns the test's jobs in id order. If `discarded` is a topic, returns only that topic's discarded jobs."""
         return [Job(*row) for row in self._run("jobs", discarded=discarded)]
 
+    def payloads(self, topics: Sequence[str]) -> list[tuple[int, str, bytes]]:
+        """Returns the id, topic and request body of each of the test's jobs that has one of `topics`."""
+        return self._run("payloads", topics=list(topics))
+
     def timers(self, topic: str | None = None) -> list[Timer]:
         """Returns the timers in firing order, optionally only those for `topic`."""
         return [Timer(*row) for row in self._run("timers", topic=topic)]

@@ -35,11 +35,16 @@ def build_endpoints_section(endpoints: Endpoints) -> dict[str, Any]:
         "probe_cap_s": 1,
         "max_per_tenant": EndpointsSection().max_per_tenant,
         **overrides,
-        "topics": topics if isinstance(topics, Mapping) else {name: {} for name in topics},
+        "topics": {name: _without_schema(topics[name]) if isinstance(topics, Mapping) else {} for name in topics},
         "keys": [{"env": KEY_VARIABLE}],
         "egress": ["127.0.0.0/8", "::1/128"],
         "insecure_http": True,
     }
+
+
+def _without_schema(entry: Any) -> Any:
+    """Only the test process uses a schema, which may contain a Path or exceed a configuration file's limits."""
+    return {key: value for key, value in entry.items() if key != "schema"} if isinstance(entry, Mapping) else entry
 
 
 def tenant_path(tenant: str) -> str:

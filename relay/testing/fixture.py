@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import os
 import threading
 import time
@@ -28,6 +29,7 @@ from relay.testing.database import Destinations, Job, JobStore, Timer
 from relay.testing.deliveries import Deliveries
 from relay.testing.endpoints import TENANT_PATH_PREFIX, Endpoints, build_endpoints_section, tenant_path
 from relay.testing.replica import Replica
+from relay.testing.schemas import find_mismatches, load_test_schemas
 from relay.text.times import format_time
 
 POLL_S = 0.02
@@ -91,6 +93,7 @@ class Outbox:
         self._dsn = dsn
         self._destinations = destinations
         self._endpoints = build_endpoints_section(endpoints)
+        self._schemas = functools.cache(lambda: load_test_schemas(endpoints))
         # Notified when a request arrives. Its lock also guards `_jobs`, which the receiver's threads use.
         self._arrived = threading.Condition()
         self._jobs: JobStore | None = None
@@ -216,6 +219,18 @@ class Outbox:
                     f"some jobs are still undelivered after {self.timeout_s:.15g} s; {self._describe_state()}",
                     pytrace=False,
                 )
+
+    def assert_schemas_match(self) -> int:
+        """Fails the test if a committed job does not match its topic's JSON Schema. Returns how many it checked."""
+        try:
+            schemas = self._schemas()
+        except RelayError as error:
+            raise pytest.fail.Exception(str(error), pytrace=False) from None
+        with self._arrived:
+            jobs = _retry_on_lock_timeout(lambda: self._job_store().payloads(list(schemas)))
+        if mismatches := find_mismatches(schemas, jobs):
+            pytest.fail("\n".join(mismatches), pytrace=False)
+        return len(jobs)
 
     def begin(self) -> None:
         """Clears the state of earlier tests and starts delivering. Raises RelayError on failure."""

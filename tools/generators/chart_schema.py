@@ -40,6 +40,7 @@ _KINDS: Mapping[str, Schema] = {
     "text, integer or boolean": {"type": ["string", "integer", "boolean"]},
     "JSON value": {"type": ["object", "array", "string", "number", "boolean", "null"]},
     "any value, {env: NAME} or {file: PATH}": {"type": ["object", "array", "string", "number", "boolean", "null"]},
+    "JSON Schema or {file: PATH}": {"type": ["object", "null"]},
     "JSON with fields": {"type": ["object", "array", "string", "number", "boolean"]},
     "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
     "response check": {"type": ["object", "null"]},

@@ -33,6 +33,7 @@ DOCUMENTED = {
     "relay.producer": ("Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
     "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints"),
     "relay.testing.Outbox": (
+        "assert_schemas_match",
         "delivered",
         "discarded",
         "fail_next",

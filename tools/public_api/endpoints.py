@@ -72,6 +72,7 @@ async def collect_endpoints(sandbox: Sandbox, postgres: Postgres, folder: Path) 
         for line in (f"endpoint {each} --json" for each in COMMANDS):
             done = await installation.command(*(await fill_placeholders(line, connection, receiver)).split())
             found |= {f"exit relay {line}: {done.code}", *commands.keys(_PLACE.sub("ID", line), done.output)}
+        found.add(f"exit relay export-topics: {(await installation.command('export-topics')).code}")
         for line in REQUESTS:
             method, path, *body = (await fill_placeholders(line, connection, receiver)).split(maxsplit=2)
             response = await client.request(method, API + path, json=json.loads(*body) if body else None)

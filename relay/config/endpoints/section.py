@@ -1,9 +1,11 @@
 """The settings of the `endpoints` section. See `relay.config.sections` for the other sections."""
 
 import json
+import os
+import warnings
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema
+from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, WithJsonSchema
 
 from relay.config.destinations import Retry
 from relay.config.sections import Section
@@ -36,6 +38,20 @@ def _validate_example(value: object) -> object:
     return value
 
 
+def _validate_schema(value: object) -> dict[str, Any] | None:
+    match value:
+        case {"file": str() | os.PathLike() as file, **others} if file and not others:
+            return {"file": os.fspath(file)}
+        case dict() if not value.keys() & {"file", "env"}:
+            return value
+        case None:
+            return None
+    raise ValueError("expected a JSON Schema as a mapping, or only {file: PATH}")
+
+
+_Schema = Annotated[
+    dict[str, Any] | None, PlainValidator(_validate_schema), WithJsonSchema({"type": "JSON Schema or {file: PATH}"})
+]
 CatalogTopicName = Annotated[
     str,
     regex_validator(
@@ -44,13 +60,21 @@ CatalogTopicName = Annotated[
 ]
 
 
-class TopicEntry(Section):
-    """An entry in the topic catalog that is shown to customers."""
+# The field `schema` replaces a deprecated method of pydantic. An alias would avoid that, but hints and reload messages
+# use field names.
+with warnings.catch_warnings():
+    warnings.filterwarnings("ignore", 'Field name "schema"')
 
-    description: str = Field(default="", max_length=1_024)
-    """Description for customers that explains when the event occurs."""
-    example: Annotated[Any, AfterValidator(_validate_example), WithJsonSchema({"type": "JSON value"})] = None
-    """Example payload, which is also sent in test events for this topic."""
+    class TopicEntry(Section):
+        """An entry in the topic catalog that is shown to customers."""
+
+        description: str = Field(default="", max_length=1_024)
+        """Description for customers that explains when the event occurs."""
+        example: Annotated[Any, AfterValidator(_validate_example), WithJsonSchema({"type": "JSON value"})] = None
+        """Example payload, which is also sent in test events for this topic."""
+        schema: _Schema = None  # type: ignore[assignment]
+        """JSON Schema of the payload, inline or in a JSON or YAML file. Inserts and deliveries are not validated.
+        Restart the portal to show a change. See docs/produce/schemas.md."""
 
 
 class EndpointSignature(Section):
@@ -102,7 +126,7 @@ class EndpointsSection(Section):
     key, so back up the keys separately from the database."""
     topics: dict[CatalogTopicName, TopicEntry] = Field(default={})
     """The topic catalog. Endpoints can receive only these topics. Run `relay sync` to apply changes; no restart is
-    required."""
+    required, except for the portal to show a changed `schema`."""
     enabled: bool = True
     """Set to `false` and run `relay sync` to stop routing new jobs to endpoints and to prevent new endpoints from being
     added. Jobs that are already waiting are still sent."""

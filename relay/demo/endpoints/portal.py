@@ -7,6 +7,7 @@ from pathlib import Path
 from starlette.types import Receive, Scope, Send
 
 from relay.config import load
+from relay.config.endpoints.schemas import load_schemas
 from relay.config.portal_keys import PortalKeys
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
@@ -37,7 +38,7 @@ async def serve_demo_portal(config: Path, variables: dict[str, str], tenant: str
             async def get_pool(_: str) -> Database:
                 return database
 
-            portal = Portal(get_pool, policy, endpoints)
+            portal = Portal(get_pool, policy, endpoints, schemas=load_schemas(settings.endpoints.topics)[0])
             await database.wait_until_connected(60)
             sessions = PortalSessions(database, policy, PortalKeys(endpoints.keys))
             yield (await sessions.create_link(tenant, label=tenant)).url

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 import psycopg
 
-from relay.demo.endpoints import portal
+from relay.demo.endpoints import catalog, portal
 from relay.demo.endpoints import view as tenants_view
 from relay.demo.endpoints.customers import serve_receivers
-from relay.demo.endpoints.report import CATALOG, CUSTOMERS, OUTAGE_CUSTOMER, Counters, Summary
+from relay.demo.endpoints.report import CUSTOMERS, OUTAGE_CUSTOMER, Counters, Summary
 from relay.demo.endpoints.shop import Shop
 from relay.demo.fleet import Fleet, new_secret, secret_variable
 from relay.demo.view import View
@@ -116,10 +116,7 @@ def configuration(dsn: str, receiver: str) -> dict[str, object]:
         "defaults": {"retry": {"base_s": 0.2, "cap_s": 1}},
         "endpoints": {
             "keys": [{"env": KEY_VARIABLE}],
-            "topics": {
-                name: {"description": f"An order was {name.removeprefix('order.')}.", "example": {"order_id": 42}}
-                for name in CATALOG
-            },
+            "topics": catalog.TOPICS,
             "egress": ["127.0.0.1/32"],
             "insecure_http": True,
             "retry": {"max_attempts": 1000, "base_s": 0.2, "cap_s": 1},

@@ -6,6 +6,7 @@ import time
 import uuid
 from collections import Counter
 
+from relay.demo.endpoints import catalog
 from relay.demo.endpoints.report import CATALOG, CUSTOMERS, INTERNAL_TOPIC, Counters, Event
 from relay.demo.producer import Connection
 
@@ -46,5 +47,5 @@ class Shop:
                 await self._insert(customer, INTERNAL_TOPIC, order, uuid.uuid4().hex)
 
     async def _insert(self, customer: str, topic: str, order: int, key: str) -> None:
-        payload = json.dumps({"order_id": order})
+        payload = json.dumps(catalog.payload(topic, order))
         await self._connection.execute(INSERT.encode(), [customer, topic, f"order-{order}", key, payload])

@@ -1,5 +1,6 @@
 """Builds the portal's standalone ASGI application from its routes."""
 
+from collections.abc import Mapping
 from typing import cast
 
 from starlette.applications import Starlette
@@ -12,6 +13,7 @@ from starlette.types import ASGIApp
 from relay.config.portal_keys import PortalKeys
 from relay.model.endpoints import EndpointPolicy
 from relay.model.portal import PortalPolicy
+from relay.rules.schemas.bundle import TopicSchema
 from relay.web.portal import login
 from relay.web.portal.browser import PortalMiddleware
 from relay.web.portal.connection_limit import ConnectionLimiter
@@ -20,6 +22,7 @@ from relay.web.portal.events import EventPages
 from relay.web.portal.guard import Guard, PageRoute, PoolGetter, Wake
 from relay.web.portal.settings import SettingsPages
 from relay.web.portal.templating import Templating
+from relay.web.portal.topics import TopicPages
 from relay.web.ui.environment import static_files
 
 #: The maximum number of open connections to the portal's server. Inside a replica, this stops portal clients from
@@ -31,13 +34,19 @@ class Portal:
     """The customer portal. `application` is its ASGI application, and `pages` lists the routes that need a session."""
 
     def __init__(
-        self, get_pool: PoolGetter, policy: PortalPolicy, endpoints: EndpointPolicy, wake: Wake | None = None
+        self,
+        get_pool: PoolGetter,
+        policy: PortalPolicy,
+        endpoints: EndpointPolicy,
+        wake: Wake | None = None,
+        schemas: Mapping[str, TopicSchema] | None = None,
     ) -> None:
         keys = PortalKeys(endpoints.keys)
         templating = Templating(policy, keys)
         self.pages: list[PageRoute] = [
             *SettingsPages(endpoints, keys, templating).pages(),
             *EndpointPages(endpoints, keys, templating).pages(),
+            *TopicPages(policy.name, endpoints, schemas or {}, templating).pages(),
             *EventPages(endpoints, keys, templating).pages(),
         ]
         guard = Guard(policy, get_pool, ConnectionLimiter(MAX_CONNECTIONS), keys, templating, wake)

@@ -1,4 +1,4 @@
-"""The portal pages for a customer's endpoints and for the topic catalog."""
+"""The portal pages for a customer's endpoints."""
 
 from starlette.responses import Response
 
@@ -19,7 +19,6 @@ class EndpointPages(Pages):
         endpoint_path = "/endpoints/{endpoint}"
         return [
             PageRoute("GET", "/", self._list),
-            PageRoute("GET", "/topics", self._topics),
             PageRoute("GET", endpoint_path, self._show),
             PageRoute("GET", f"{endpoint_path}/secret", self._secret, requires_write=True),
             PageRoute("POST", f"{endpoint_path}/secret", self._rotate),
@@ -42,9 +41,6 @@ class EndpointPages(Pages):
 
     async def _outcomes(self, request: PortalRequest) -> dict[str, outcomes.RecentOutcomes]:
         return {recent.endpoint: recent for recent in (await outcomes.recent_outcomes(self.scope(request))).outcomes}
-
-    async def _topics(self, request: PortalRequest) -> Response:
-        return self.templating.page(request, "topics.html", topics=await catalog.list_topics(request.pool))
 
     async def _show(self, request: PortalRequest) -> Response:
         scope, endpoint = self.scope(request), await self.endpoint(request)

@@ -1,13 +1,16 @@
 """The portal runs in its own pods, and its Ingress, HTTPRoute and Service expose only the portal."""
 
+import json
 from pathlib import Path
 
 import pytest
 
+from relay.config.endpoints.schemas import load_schemas
 from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
 from tests.release.chart.pod import get_manifest, pod_specs
 from tests.support.chart.helm import Engine, Helm4, RenderError
 from tests.support.chart.matrix import DATABASE, MATRIX
+from tests.support.topic_schemas import ORDER, load_valid
 
 VALUES = MATRIX["portal"]
 NAME = "relay-portal"
@@ -64,3 +67,12 @@ def test_network_policy_opens_the_portal_port_only_on_portal_pods() -> None:
 def test_portal_without_a_url_is_rejected(engine: Engine) -> None:
     with pytest.raises(RenderError, match=r"config\.portal\.url"):
         engine.render(DATABASE | {"portal": {"enabled": True}})
+
+
+@pytest.mark.parametrize("schema", [ORDER, {"configMapKeyRef": {"name": "schemas", "key": "order.json"}}])
+def test_portal_pods_get_topic_schemas(engine: Engine, schema: object, tmp_path: Path) -> None:
+    endpoints = VALUES["config"]["endpoints"] | {"topics": {"order.paid": {"schema": schema}}}
+    rendered = engine.render(VALUES | {"config": VALUES["config"] | {"endpoints": endpoints}})
+    content = SECRET_VALUES | {"schemas": json.dumps(ORDER)}
+    settings = load_pod_settings(rendered, f"Deployment {NAME}", tmp_path, content)
+    assert load_schemas(settings.endpoints.topics) == (load_valid({"order.paid": ORDER}), [])

@@ -15,6 +15,7 @@ from relay.database.connection.pool import Database
 from relay.endpoints.scope import TenantScope
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.portal_links import PortalSessions
+from relay.rules.schemas.bundle import TopicSchema
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE, derive_form_token
 from relay.web.portal.request import FORM_TOKEN
@@ -107,14 +108,20 @@ async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Respo
 
 @contextlib.asynccontextmanager
 async def site(
-    scope: TenantScope, *, port: int = 0, connections: int = 100, request_s: float = 1_000.0, **settings: object
+    scope: TenantScope,
+    *,
+    port: int = 0,
+    connections: int = 100,
+    request_s: float = 1_000.0,
+    schemas: dict[str, TopicSchema] | None = None,
+    **settings: object,
 ) -> AsyncIterator[ServedPortal]:
     """Serves a portal with the pool and endpoint policy of `scope`. `settings` override the `portal` section."""
 
     async def pool_of(_: str) -> Database:
         return scope.database
 
-    portal = Portal(pool_of, policy(**settings), scope.policy)
+    portal = Portal(pool_of, policy(**settings), scope.policy, schemas=schemas)
     async with (
         run_server(serve_portal, portal.application, port=port, connections=connections, request_s=request_s) as origin,
         client(origin) as proxy,

@@ -16,6 +16,7 @@ from tests.support.endpoints.rows import (
 )
 from tests.support.ports import free_port
 from tests.support.queries import Connection
+from tests.support.topic_schemas import ORDER, load_valid
 from tests.support.web.portal import ServedPortal, site
 
 BRAND = {"name": "Parcelry", "logo_file": str(Path(__file__).with_name("logo.svg")), "accent": "#0f766e"}
@@ -69,5 +70,6 @@ async def portal_with_history(acme: TenantScope, connection: Connection) -> Asyn
         ids.append(await job(connection, "acme", state | created, topic=topic, entity_key=entity))
     await connection.execute(_FAILURES)
     port = free_port()
-    async with site(acme, port=port, url=f"http://127.0.0.1:{port}", **BRAND) as found:
+    schemas = load_valid({"order.paid": ORDER})
+    async with site(acme, port=port, schemas=schemas, url=f"http://127.0.0.1:{port}", **BRAND) as found:
         yield History(found, endpoint, ids[0])

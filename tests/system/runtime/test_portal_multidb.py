@@ -68,9 +68,9 @@ async def dsns(installation, several):
 async def start(installation):
     async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_S, trust_env=False, limits=httpx.Limits()) as client:
 
-        async def started(databases, database={}, **portal) -> RunningPortal:  # noqa: B006 - never changed
+        async def started(databases, database={}, endpoints=SECTION, **portal) -> RunningPortal:  # noqa: B006 - never changed
             port, section = free_port(), {"url": ORIGIN + BASE, "name": "Shop", **portal}
-            installation.configure({}, endpoints=SECTION, portal=section, databases=databases, database=database)
+            installation.configure({}, endpoints=endpoints, portal=section, databases=databases, database=database)
             process = await installation.spawn("portal", ["portal", "--port", str(port)])
             await process.event("portal_started")
             client.base_url = f"http://127.0.0.1:{port}"
@@ -102,6 +102,16 @@ async def test_portal_session_accesses_only_the_database_of_its_link(start, dsns
     assert [("Relay-Test" in each.headers, "Relay-Database" in each.headers) for each in receiver.arrivals] == [
         (True, False)
     ]
+
+
+async def test_portal_serves_the_usable_schemas_of_each_databases_own_topics(start, dsns):
+    topics = {"order.paid": {"schema": {"type": "object"}}, "invoice.sent": {"schema": {"file": "missing.json"}}}
+    portal = await start(named_databases(dsns), endpoints=SECTION | {"topics": topics})
+    assert "missing.json: cannot be read" in (await portal.process.event("topic_schema_skipped"))["why"]
+    async with await connect(dsns["south"]) as connection:
+        await connection.execute("DELETE FROM outbox.topic WHERE name = 'order.paid'")
+    documents = [(await (await portal.enter(*each)).get("/topics/openapi.json")).json() for each in dsns.items()]
+    assert [list(each["components"]["schemas"]) for each in documents] == [["OrderPaid"], []]
 
 
 async def test_event_url_from_one_database_returns_404_in_another(start, dsns, receiver):

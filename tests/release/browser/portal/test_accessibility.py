@@ -23,7 +23,7 @@ async def show_as(page, scheme, width):
 
 @pytest.mark.timeout(300)
 async def test_portal_pages_have_no_axe_violations_or_horizontal_overflow(chromium, history, rules):
-    paths = [each.path for each in history.site.portal.pages if each.method == "GET"]
+    paths = [each.path for each in history.site.portal.pages if each.method == "GET" and ".json" not in each.path]
     paths = [
         each.replace("/events/{event}", event(history.blocking)).format(endpoint=history.endpoint) for each in paths
     ]

@@ -1,6 +1,7 @@
 """The portal embedded in an iframe on another site, and served under a path prefix by a real nginx."""
 
 import contextlib
+import json
 
 from aiohttp import web
 from playwright.async_api import expect
@@ -73,6 +74,17 @@ async def test_portal_works_in_an_iframe_while_third_party_cookies_are_blocked(c
         await expect(frame.get_by_role("heading", name="Your session has ended")).to_be_visible()
         await activate(frame.get_by_role("link", name="Back to Parcelry"))
         await expect(page).to_have_url(f"{origin}/back")
+
+
+async def test_openapi_document_can_be_downloaded_in_the_documented_iframe(chromium, acme, tmp_path):
+    async with application(acme, tmp_path) as (origin, _), portal_window(chromium) as page:
+        await page.goto(f"{origin}/frame")
+        frame = page.frame_locator("iframe")
+        await activate(frame.get_by_role("link", name="Topics"))
+        async with page.expect_download() as started:
+            await activate(frame.get_by_role("link", name="Download OpenAPI"))
+        file = await (await started.value).path()
+        assert "order.paid" in json.loads(file.read_text())["webhooks"]
 
 
 async def test_without_partitioned_cookies_the_iframe_offers_a_new_window(chromium, acme, tmp_path):

@@ -1,0 +1,62 @@
+"""Validates schemas and payloads with `jsonschema`, an optional dependency that is imported only when it is used."""
+
+import importlib.util
+import re
+from typing import Any
+
+from relay.rules.schemas.bundle import COMPONENTS, TopicSchema
+
+INSTALL_HINT = "validating schemas requires a package extra: run pip install '.[schemas]' in a clone of the relay"
+_MAX_MESSAGE_LENGTH = 300
+
+
+class CannotValidateError(Exception):
+    """The payload may be valid, but the validator cannot tell."""
+
+
+def is_available() -> bool:
+    """Whether `jsonschema` is installed."""
+    return importlib.util.find_spec("jsonschema") is not None
+
+
+def validate_schema(schema: TopicSchema) -> None:
+    """Raises ValueError if a keyword is invalid."""
+    from jsonschema import Draft202012Validator  # noqa: PLC0415 - optional dependency
+
+    for name, component in schema.components.items():
+        if error := _find_error(Draft202012Validator.META_SCHEMA, component):
+            location = "/".join([schema.locations[name], *map(str, error.absolute_path)])
+            hint = '; in YAML, write the type null in quotes: "null"' if _is_unquoted_null(error) else ""
+            raise ValueError(f"invalid JSON Schema at {location}: {_shorten(error.message)}{hint}")
+
+
+def find_mismatch(schema: TopicSchema, payload: object) -> str | None:
+    """Returns where and why `payload` does not match `schema`, or None if it does. Raises CannotValidateError."""
+    try:
+        error = _find_error({"$ref": COMPONENTS + schema.root, "components": {"schemas": schema.components}}, payload)
+    except re.error as cause:
+        raise CannotValidateError(
+            f"Python does not support the pattern {cause.pattern!r} ({cause.msg}); rewrite the pattern"
+        ) from None
+    except (RecursionError, OverflowError):
+        raise CannotValidateError("the payload is nested too deeply, or contains a number that is too large") from None
+    return error and f"{error.json_path}: {_shorten(error.message)}"
+
+
+def _find_error(schema: Any, instance: Any) -> Any:
+    from jsonschema import Draft202012Validator, exceptions  # noqa: PLC0415 - optional dependency
+    from referencing import Registry  # noqa: PLC0415 - optional dependency
+
+    # Without a registry, jsonschema would download any $ref that it cannot resolve.
+    return exceptions.best_match(Draft202012Validator(schema, registry=Registry()).iter_errors(instance))
+
+
+def _is_unquoted_null(error: Any) -> bool:
+    values = error.instance if isinstance(error.instance, list) else [error.instance]
+    return "type" in error.absolute_path and None in values
+
+
+def _shorten(message: str) -> str:
+    """Omits the middle of a long message, which begins with the value and ends with the reason."""
+    half = _MAX_MESSAGE_LENGTH // 2
+    return message if len(message) <= _MAX_MESSAGE_LENGTH else f"{message[:half]} … {message[-half:]}"

@@ -1,0 +1,143 @@
+"""Reading `endpoints.topics.NAME.schema`, and what `relay check` reports about it."""
+
+import json
+import socket
+import sys
+
+import pytest
+
+from relay.config.endpoints.schemas import load_schemas
+from relay.operator.check.topic_schemas import check_topic_schemas
+from tests.support.config_loading import loaded, refused  # noqa: F401 - fixtures
+from tests.support.topic_schemas import ORDER, load_valid
+
+SMALL = {"type": "object", "properties": {"größe": {"type": "number", "maximum": 1e3}}}
+TEXT = json.dumps(SMALL, indent="\t", ensure_ascii=False)
+YAML = "---\n# A comment\ntype: object\nproperties:\n  größe: {type: number, maximum: 1e3}\n"
+
+
+def configuration(**entry):
+    return json.dumps({"endpoints": {"keys": [{"env": "S"}], "topics": {"order.paid": entry}}})
+
+
+@pytest.fixture
+def check(loaded):  # noqa: F811
+    def run(**entry):
+        return [(each.level, each.sentence) for each in check_topic_schemas(loaded(configuration(**entry)))]
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("name", "data"),
+    [
+        ("a.json", TEXT.replace("\n", "\r\n").encode("utf-8-sig")),
+        ("a.JSON", TEXT.encode("utf-16")),
+        ("a.json", TEXT.encode() + b" " * 100_000),
+        ("no-suffix", TEXT.encode()),
+        ("no-suffix", YAML.encode()),
+        ("a.yml", YAML.encode("utf-16")),
+    ],
+    ids=["BOM and CRLF", "UTF-16", "larger than a secret", "JSON", "YAML", "YAML in UTF-16"],
+)
+def test_schema_file_is_read_as_editors_save_it(loaded, tmp_path, name, data):  # noqa: F811
+    (tmp_path / name).write_bytes(data)
+    schemas, _ = load_schemas(loaded(configuration(schema={"file": str(tmp_path / name)})).endpoints.topics)
+    assert schemas["order.paid"].components == {"OrderPaid": SMALL}
+
+
+@pytest.mark.parametrize(
+    ("name", "data", "message"),
+    [
+        ("a.json", None, "a.json: cannot be read: No such file"),
+        ("a.json", b"", "a.json:1: not JSON"),
+        ("a.json", b'{\n// note\n"type": "object"}', "a.json:2: not JSON at column 1"),
+        ("a.json", b'{"type": "object", "type": "array"}', "duplicate key 'type'"),
+        ("a.json", b'{"type": "number", "maximum": 1e999}', "NaN or Infinity"),
+        ("a.json", TEXT.encode("cp1252"), "save it as UTF-8"),
+        ("a.json", b"[]", "expected a JSON Schema"),
+        ("a.yaml", b"- a", "expected a JSON Schema"),
+        ("a.yaml", b"type: [string, null]", "write the type null in quotes"),
+        ("a.json", b'{"order_id": 42}', "describes no payload"),
+        ("a.json", b" " * (2**20 + 1), "over 1048576 bytes; remove unused definitions"),
+        ("a.json", b'{"not":' * 51 + b"{}" + b"}" * 51, "more than 50 levels"),
+        ("a.json", b"[" * 200_000, "more than 50 levels"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_unusable_schema_file_fails_the_check_but_not_the_configuration(check, tmp_path, name, data, message):
+    if data is not None:
+        (tmp_path / name).write_bytes(data)
+    [(level, sentence)] = check(schema={"file": str(tmp_path / name)})
+    assert level == "fault"
+    assert "endpoints.topics.order.paid.schema: " in sentence
+    assert message in sentence
+
+
+@pytest.mark.parametrize(
+    ("schema", "message"),
+    [
+        ({"properties": {"a": {"type": "text"}}}, "invalid JSON Schema at #/properties/a/type"),
+        ({"$ref": "#/$defs/a", "$defs": {"a": {"required": True}}}, "invalid JSON Schema at #/$defs/a/required"),
+        ({"$ref": "#/$defs/missing"}, "matches no schema"),
+        ({"$ref": "address.json"}, "is outside this schema"),
+        ({"allOf": [{"$ref": "#"}]}, "refers to itself endlessly"),
+        ({"items": {"$dynamicRef": "#a"}}, "$dynamicRef is not supported"),
+        ({"type": "object", "$schema": "http://json-schema.org/draft-03/schema#"}, "$schema is not draft 4"),
+    ],
+)
+def test_invalid_schema_fails_the_check(check, schema, message):
+    [(level, sentence)] = check(schema=schema)
+    assert level == "fault"
+    assert message in sentence
+
+
+def test_deepest_allowed_schema_can_be_validated():
+    assert load_valid({"a": json.loads('{"items":' * 50 + "{}" + "}" * 50)})
+
+
+def test_remote_reference_is_rejected_without_a_connection(check):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        url = f"http://127.0.0.1:{server.getsockname()[1]}/order.json"
+        [(_, sentence)] = check(schema={"$id": url, "items": {"$ref": "item.json"}}, example=[1])
+        assert "never reads other files or URLs" in sentence
+        server.settimeout(0)
+        with pytest.raises(BlockingIOError):
+            server.accept()
+
+
+@pytest.mark.parametrize("schema", ["order.json", {"env": "S"}, {"file": "a.json", "type": "object"}, {"file": ""}])
+def test_setting_must_be_a_mapping_or_a_file_reference(refused, schema):  # noqa: F811
+    [line] = refused(configuration(schema=schema))
+    assert line.endswith("expected a JSON Schema as a mapping, or only {file: PATH}")
+
+
+def test_schema_data_that_looks_like_a_secret_reference_stays_data(loaded):  # noqa: F811
+    schema = {"type": "object", "examples": [{"env": "S"}, {"file": "invoice.pdf"}]}
+    schemas, _ = load_schemas(loaded(configuration(schema=schema)).endpoints.topics)
+    assert schemas["order.paid"].components == {"OrderPaid": schema}
+
+
+def test_matching_example_passes_the_check(check):
+    assert check(schema=ORDER, example={"order_id": 1, "items": []}) == [("ok", "validated 1 schema and 1 example")]
+
+
+def test_mismatching_example_fails_the_check_with_the_path_of_the_field(check):
+    [(level, sentence)] = check(schema=ORDER, example={"order_id": 1, "items": [{"sku": "a", "parts": [{"sku": 7}]}]})
+    assert level == "fault"
+    assert "example: does not match the schema at $.items[0].parts[0].sku: 7 is not of type 'string'" in sentence
+
+
+def test_pattern_that_python_lacks_is_only_a_warning(check):
+    [(level, sentence)] = check(schema={"type": "string", "pattern": r"^\p{L}+$"}, example="a")
+    assert (level, "Python does not support the pattern" in sentence) == ("warning", True)
+
+
+def test_check_warns_without_jsonschema(check, monkeypatch):
+    monkeypatch.setitem(sys.modules, "jsonschema", None)
+    [(level, sentence)] = check(schema=ORDER, example={})
+    assert (level, "pip install '.[schemas]'" in sentence) == ("warning", True)
+
+
+def test_check_is_silent_without_schemas(check):
+    assert check(example={}) == []
