@@ -6,6 +6,7 @@ Pydantic could add these descriptions itself, but it would then parse the source
 import ast
 import functools
 import inspect
+import textwrap
 from itertools import pairwise
 from typing import Any
 
@@ -30,7 +31,7 @@ def schema_with_descriptions() -> dict[str, Any]:
 @functools.cache
 def _texts(section: type[Section]) -> list[tuple[str, str]]:
     found = []
-    for pair in pairwise(ast.parse(inspect.getsource(section)).body[0].body):
+    for pair in pairwise(ast.parse(textwrap.dedent(inspect.getsource(section))).body[0].body):
         match pair:
             case ast.AnnAssign(target=ast.Name(id=key)), ast.Expr(value=ast.Constant(value=str(text))):
                 found.append((key, inspect.cleandoc(text)))

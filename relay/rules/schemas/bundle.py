@@ -85,7 +85,10 @@ class _Bundler:
     def _index(self, schema: Any, base: str) -> None:
         if not isinstance(schema, dict) or id(schema) in self._bases:
             return
-        if isinstance(identifier := schema.get("id" if self._draft == 4 else "$id"), str):
+        identifier = schema.get("id" if self._draft == 4 else "$id")
+        # Older drafts ignore an id next to a $ref. Generators write both at the root, and expect the id to apply there.
+        is_ignored = self._draft <= 7 and "$ref" in schema and schema is not self._targets["", ""]
+        if isinstance(identifier, str) and not is_ignored:
             base, anchor = _split_uri(base, identifier)
             self._targets.setdefault((base, anchor), schema)
         if isinstance(anchor := schema.get("$anchor", schema.get("$dynamicAnchor")), str):

@@ -25,7 +25,9 @@ def upgrade(schema: dict[str, Any], draft: int) -> dict[str, Any]:
         return {key: value for key, value in schema.items() if key == "$ref" or key in _ANNOTATIONS}
     result = {key: value for key, value in schema.items() if key not in {"id", "additionalItems", "dependencies"}}
     if isinstance(schema.get("items"), list):
-        result |= {"prefixItems": schema["items"], "items": schema.get("additionalItems", {})}
+        result["prefixItems"] = result.pop("items")
+        if "additionalItems" in schema:
+            result["items"] = schema["additionalItems"]
     if isinstance(dependencies := schema.get("dependencies"), dict):
         required = {name: value for name, value in dependencies.items() if isinstance(value, list)}
         result["dependentRequired"] = required

@@ -34,7 +34,7 @@ ALONE = ("disarm-copy {database} --despite-sessions", "sync", "run --until-idle 
 # These commands run until they are stopped, so the tests start each one separately.
 LONG_RUNNING = ("run", "tail", "portal")
 # These commands never connect to the user's database.
-WITHOUT_DATABASE = ("demo", "listen")
+WITHOUT_DATABASE = ("demo", "export-topics", "listen")
 # The exit codes for a usage error, an unavailable database and a schema error. A command that exits with one of them
 # has done too little work to test anything.
 EARLY_EXIT_CODES = (2, 3, 4)

@@ -14,6 +14,7 @@ BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
 NOT_RUN = {
     "demo": "It has a database of its own.",
+    "export-topics": "It reads only the configuration.",
     "listen": "It has no database.",
     "portal": "It serves the pages that routes.py asks for.",
 }

@@ -24,6 +24,7 @@ async def test_export_needs_no_database_or_encryption_key(installation, topics):
     assert list(document["components"]["schemas"]) == ["OrderPaid", "OrderShipped", "OrderShippedItem"]
 
 
+@pytest.mark.long
 async def test_missing_schema_file_fails_check_and_export_but_not_migrate_or_sync(installation, topics, tmp_path):
     (tmp_path / "order-shipped.json").unlink()
     await enable(installation, {"topics": topics})

@@ -35,6 +35,7 @@ CASES = {
     "keywords as field names": ({"properties": {"$id": INTEGER, "definitions": INTEGER}}, {}, {"definitions": ""}),
     "reference as data": ({"const": {"$ref": "#/a"}}, {"$ref": "#/a"}, {}),
     "draft 7 tuple": ({"$schema": DRAFT_7, "items": [INTEGER], "additionalItems": False}, [1], [1, 2]),
+    "draft 7 open tuple": ({"$schema": DRAFT_7, "items": [INTEGER]}, [1, ""], [""]),
     "draft 7 siblings": (
         {"$schema": DRAFT_7, "$ref": "#/definitions/a", "minimum": 5, "definitions": {"a": INTEGER}},
         1,
