@@ -23,9 +23,7 @@ def load_test_schemas(endpoints: Endpoints) -> dict[str, TopicSchema]:
     entries = topics if isinstance(topics, Mapping) else {}
     origin = ConfigOrigin("outbox_endpoints")
     try:
-        section = EndpointsSection(
-            topics={name: {"schema": (entry or {}).get("schema")} for name, entry in entries.items()}
-        )
+        section = EndpointsSection.model_validate({"topics": entries})
     except ValidationError as error:
         raise origin.error(validation_problems(error, EndpointsSection)) from None
     schemas, problems = load_schemas(section.topics)

@@ -64,7 +64,7 @@ def _docstrings(module: str) -> dict[tuple[str, str], str]:
     except OSError:  # the package was installed without its source files
         return {}
     docstrings = {}
-    for section in (node for node in source.body if isinstance(node, ast.ClassDef)):
+    for section in (node for node in ast.walk(source) if isinstance(node, ast.ClassDef)):
         for pair in itertools.pairwise(section.body):
             match pair:
                 case ast.AnnAssign(target=ast.Name(id=key)), ast.Expr(value=ast.Constant(value=str(text))):

@@ -91,8 +91,8 @@ class _Bundler:
         if isinstance(identifier, str) and not is_ignored:
             base, anchor = _split_uri(base, identifier)
             self._targets.setdefault((base, anchor), schema)
-        if isinstance(anchor := schema.get("$anchor", schema.get("$dynamicAnchor")), str):
-            self._targets[base, anchor] = schema
+        if isinstance(name := schema.get("$anchor", schema.get("$dynamicAnchor")), str):
+            self._targets[base, name] = schema
         self._bases[id(schema)] = base
         _map_subschemas(schema, lambda child: self._index(child, base))
 
@@ -106,9 +106,9 @@ class _Bundler:
         if "$ref" in result:
             result["$ref"] = self._link(str(result["$ref"]), base)
         match result.get("discriminator"):  # an OpenAPI keyword, which Pydantic writes for tagged unions
-            case {"mapping": dict(mapping)} as discriminator:
+            case {"mapping": dict(mapping)}:
                 links = {tag: self._link(str(reference), base) for tag, reference in mapping.items()}
-                result["discriminator"] = {**discriminator, "mapping": links}
+                result["discriminator"] = {**result["discriminator"], "mapping": links}
         return result
 
     def _link(self, reference: str, base: str) -> str:

@@ -31,7 +31,7 @@ def export_catalog(
     """Returns the document as JSON. It includes only the schemas of `topics`."""
     names = set[str]()
     headers = {unique_name(header["name"], names): header for header in _headers(policy)}
-    webhooks, components, operations = {}, {}, set[str]()
+    webhooks, components, operations = {}, dict[str, Any](), set[str]()
     for topic in sorted(topics):
         content: dict[str, Any] = {"schema": {}}
         if schema := schemas.get(topic.name):

@@ -103,7 +103,7 @@ async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, a
         if answer.status_code != 403:
             readable.add((page.method, page.path, answer.status_code))
         assert [each for each in (secret[6:].lower(), "hunter2", 'method="post"') if each in answer.text.lower()] == []
-    paths = ("/", "/topics", "/endpoints/{endpoint}", "/events", "/events/{event}")
+    paths = ("/", "/topics", "/topics/openapi.json", "/endpoints/{endpoint}", "/events", "/events/{event}")
     assert readable == {("GET", path, 200) for path in paths}
     assert await everything(connection) == before
     assert receiver.arrivals == []
