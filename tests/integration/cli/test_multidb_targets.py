@@ -15,10 +15,10 @@ __all__ = ["_second", "dsns", "shards"]  # fixtures
 ENDPOINT = "ep.3f9c0a51d2e47b8816aa"
 
 
-def test_every_command_except_demo_listen_portal_and_run_has_the_database_option() -> None:
+def test_every_command_that_can_target_one_database_has_the_database_option() -> None:
     every: dict[str, click.Command] = {**commands(main), "relay replay": main.commands["replay"]}
     without = [path for path, each in every.items() if not any("--database" in p.opts for p in each.params)]
-    assert sorted(without) == ["relay demo", "relay listen", "relay portal", "relay run"]
+    assert sorted(without) == ["relay demo", "relay export-topics", "relay listen", "relay portal", "relay run"]
 
 
 @pytest.mark.parametrize(

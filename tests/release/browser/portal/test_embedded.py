@@ -80,7 +80,7 @@ async def test_openapi_document_can_be_downloaded_in_the_documented_iframe(chrom
     async with application(acme, tmp_path) as (origin, _), portal_window(chromium) as page:
         await page.goto(f"{origin}/frame")
         frame = page.frame_locator("iframe")
-        await activate(frame.get_by_role("link", name="Topics"))
+        await activate(frame.get_by_role("link", name="Topics", exact=True))
         async with page.expect_download() as started:
             await activate(frame.get_by_role("link", name="Download OpenAPI"))
         file = await (await started.value).path()
