@@ -85,7 +85,8 @@ async def serve(
     if policy is None or endpoints is None:
         raise ConfigError("portal: requires portal.url and the endpoints section")
     Keyring(endpoints.keys)  # fails early if the optional encryption dependency is missing
-    schemas, problems = await asyncio.to_thread(load_schemas, settings.endpoints.topics)
+    # Validating a large catalog takes seconds, which would delay a replica's startup. `relay check` validates it.
+    schemas, problems = await asyncio.to_thread(load_schemas, settings.endpoints.topics, validate=False)
     for problem in problems:
         event(logging.WARNING, "topic_schema_skipped", why=settings.origin.format_problem(problem))
     request_s = _REQUEST_TIMEOUT_S + endpoints.template.deadline_s

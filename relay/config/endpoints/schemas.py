@@ -23,10 +23,12 @@ _TOO_DEEP = f"has more than {_MAX_DEPTH} levels; move nested objects to $defs"
 _EXPECTED = "expected a JSON Schema, such as {type: object, properties: {...}}"
 
 
-def load_schemas(topics: Mapping[str, TopicEntry]) -> tuple[dict[str, TopicSchema], list[KeyProblem]]:
+def load_schemas(
+    topics: Mapping[str, TopicEntry], *, validate: bool = True
+) -> tuple[dict[str, TopicSchema], list[KeyProblem]]:
     """Returns the usable schemas by topic, and a problem for each unusable one.
 
-    Keywords are validated only if `jsonschema` is installed.
+    Keywords are validated only if `validate` is true and `jsonschema` is installed.
     """
     schemas, problems, names = {}, [], set[str]()
     for topic in sorted(topics):
@@ -35,7 +37,7 @@ def load_schemas(topics: Mapping[str, TopicEntry]) -> tuple[dict[str, TopicSchem
         file, path = setting.get("file"), ("endpoints", "topics", topic, "schema")
         try:
             schema = bundle(topic, _copy_as_json(_read_file(Path(file)) if file else setting), names)
-            if schema_validation.is_available():
+            if validate and schema_validation.is_available():
                 schema_validation.validate_schema(schema)
             schemas[topic] = schema
         except ConfigError as error:  # its message already names the file
