@@ -106,8 +106,10 @@ async def migrate(
             worker.locks_each_transaction = True
             return await upgrade()
         async with _migration_lock(lock_holder, worker, connect_timeout_s):
+            async with worker.transaction() as connection:
+                is_new = not (await preflight(connection)).tables
             applied = await upgrade()
-            if compress_if_new and len(applied) == len(known_migrations()):
+            if compress_if_new and is_new:
                 await set_compression(worker, enabled=True)
             return applied
 
