@@ -276,7 +276,7 @@ async def dismiss(context: click.Context, *, table: str, user: str | None, as_js
     """Dismiss the warning that a captured TABLE was truncated.
 
     TRUNCATE produces no events, and this command sends none. If a receiver keeps a copy of the table, empty the copy
-    and send a snapshot first. The next TRUNCATE is reported again.
+    and send a snapshot with --destination first. The next TRUNCATE is reported again.
 
     \b
     Example: relay capture dismiss orders --user shop

@@ -5,9 +5,11 @@ of `--until-idle`. Errors are raised unchanged, and therefore have the messages 
 """
 
 import logging
+from collections.abc import Sequence
 
 from relay.database.schema.migrate import check_connection, migrate
 from relay.errors import ConfigError, RelayError
+from relay.model.destination import Destination
 from relay.operator.destinations.registry import (
     NOTHING_TO_SYNC_ERROR,
     Destinations,
@@ -20,10 +22,10 @@ from relay.runtime.startup import create_pool, retry_while_unavailable
 from relay.telemetry import event
 
 
-async def migrate_and_sync(process: Process, timeout_s: float) -> None:
+async def migrate_and_sync(process: Process, destinations: Sequence[Destination], timeout_s: float) -> None:
     """Waits up to `timeout_s` for the database, then migrates the schema and registers the destinations."""
     settings, database = process.settings, process.settings.database
-    if not process.destinations and process.endpoint_policy is None:
+    if not destinations and process.endpoint_policy is None:
         raise ConfigError(NOTHING_TO_SYNC_ERROR)
     # Retry only the connection. `migrate` also raises DatabaseUnavailableError for permanent errors, such as a missing
     # privilege.
@@ -38,7 +40,7 @@ async def migrate_and_sync(process: Process, timeout_s: float) -> None:
         report=lambda text: event(logging.INFO, "migration_progress", text=text),
         warn=lambda text: event(logging.WARNING, "migration_warning", text=text),
     )
-    synced = await _sync(process)
+    synced = await _sync(process, destinations)
     _log_sync(synced)
     if warning := retention_warning(settings.retention, synced.not_configured):
         _log_sync_warning(warning)
@@ -46,12 +48,12 @@ async def migrate_and_sync(process: Process, timeout_s: float) -> None:
         raise RelayError("\n".join(map(locked_destination_error, synced.locked)))
 
 
-async def _sync(process: Process) -> SyncResult:
+async def _sync(process: Process, destinations: Sequence[Destination]) -> SyncResult:
     """Registers the destinations. No wake request is needed, because a replica opens its database when it starts."""
     settings = process.settings
     async with create_pool(settings.database, process.connection_name, on_warning=process.report_lost_event) as pool:
         return await Destinations(pool, actor=process.locked_by).sync(
-            list(process.destinations.values()),
+            destinations,
             generation=settings.registry.generation,
             retire=(),
             endpoints=process.endpoint_policy,

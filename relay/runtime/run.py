@@ -63,6 +63,8 @@ async def _run(
         setting, pool_size=settings.database_connections(), endpoints=endpoints.is_present
     )
     senders = Senders.from_budget(budget, settings.resolved_endpoints())
+    # `relay sync` also registers a destination whose auth code cannot be loaded, so that its jobs wait.
+    to_register = settings.resolved_destinations() if migrate else ()
     settings = settings.load_auth_code(senders.configured.authenticators.load)
     destinations, skipped = settings.resolved_destinations(), settings.broken_destinations()
     process = Process(
@@ -97,7 +99,7 @@ async def _run(
     # liveness probe would keep killing a long migration.
     async with _web(replica, series):
         if migrate:
-            await migrate_and_sync(process, timeout_s)
+            await migrate_and_sync(process, to_register, timeout_s)
         schema = await replica.check(timeout_s)
         async with process.senders.open(), _portal(replica):
             for name, reason in skipped.items():

@@ -1,7 +1,10 @@
 """Validates schemas and payloads with `jsonschema`, an optional dependency that is imported only when it is used."""
 
 import importlib.util
+import math
 import re
+from collections.abc import Iterator
+from fractions import Fraction
 from typing import Any
 
 from relay.rules.schemas.bundle import COMPONENTS, TopicSchema
@@ -44,11 +47,21 @@ def find_mismatch(schema: TopicSchema, payload: object) -> str | None:
 
 
 def _find_error(schema: Any, instance: Any) -> Any:
-    from jsonschema import Draft202012Validator, exceptions  # noqa: PLC0415 - optional dependency
+    from jsonschema import Draft202012Validator, exceptions, validators  # noqa: PLC0415 - optional dependency
     from referencing import Registry  # noqa: PLC0415 - optional dependency
 
+    def multiple_of(validator: Any, divisor: float, number: Any, _schema: Any) -> Iterator[Exception]:
+        # jsonschema divides binary floats, so it would reject 19.99 as a multiple of 0.01.
+        if validator.is_type(number, "number") and not _is_multiple(number, divisor):
+            yield exceptions.ValidationError(f"{number!r} is not a multiple of {divisor}")
+
+    validator_class = validators.extend(Draft202012Validator, {"multipleOf": multiple_of})
     # Without a registry, jsonschema would download any $ref that it cannot resolve.
-    return exceptions.best_match(Draft202012Validator(schema, registry=Registry()).iter_errors(instance))
+    return exceptions.best_match(validator_class(schema, registry=Registry()).iter_errors(instance))
+
+
+def _is_multiple(number: float, divisor: float) -> bool:
+    return math.isfinite(number) and Fraction(str(number)) % Fraction(str(divisor)) == 0
 
 
 def _is_unquoted_null(error: Any) -> bool:

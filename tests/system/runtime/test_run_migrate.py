@@ -64,6 +64,16 @@ async def assert_fails_like(command: str, code: int, installation: Installation)
     assert combined.code == code
 
 
+@pytest.mark.long
+async def test_destination_whose_auth_code_is_broken_is_still_registered(
+    installation: Installation, owner: Connection
+) -> None:
+    broken = {**HOOK["shop"], "httpx": {"auth": "absent_module:Auth"}}
+    installation.configure({**HOOK, "crm": broken}, replica={"skip_broken_destinations": True})
+    await start(installation)
+    assert await column(owner, "SELECT name FROM outbox.destination ORDER BY 1") == ["crm", "shop"]
+
+
 async def test_concurrent_replicas_set_up_an_empty_database_once_and_deliver(
     installation: Installation, owner: Connection, receiver: Receiver
 ) -> None:

@@ -41,6 +41,14 @@ def test_body_that_is_not_json_fails(outbox, outbox_dsn):
         outbox.assert_schemas_match()
 
 
+def test_erased_job_is_ignored(outbox, outbox_dsn):
+    insert(outbox_dsn, "order.shipped", "{}")
+    with psycopg.connect(outbox_dsn) as connection:
+        connection.execute("UPDATE outbox.job SET payload = NULL, body = '', claims = 1 WHERE status = 'discarded'")
+    insert(outbox_dsn, "order.shipped", "{}")
+    assert outbox.assert_schemas_match() == 1
+
+
 def test_copies_count_once_and_other_topics_and_earlier_tests_are_ignored(outbox, outbox_dsn):
     outbox.add_endpoint("acme")
     outbox.add_endpoint("acme")
@@ -57,7 +65,7 @@ def test_plugin_validates_the_jobs_of_each_test(new_database, tmp_path):
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_shop.py").write_text(snippet("docs/produce/schemas.md", "plugin") + TESTS)
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database)
-    assert printed.splitlines()[-1].startswith("4 passed"), printed
+    assert printed.splitlines()[-1].startswith("5 passed"), printed
 
 
 @pytest.mark.parametrize(

@@ -107,6 +107,9 @@ MISTAKES = {
     "part of the key": (mirror(indexed("id")), {"key": ["code", "id"]}, "use {entity_key_sha256} as the id"),
     "composite key not sent": (mirror({"body": ["{$}"]}), {"key": ["code", "id"]}, "does not send that value"),
     "prefixed id": (mirror({"body": {"id": "page-{$.id}"}}), {}, "identifies them by page-{$.id}"),
+    "prefix only in writes": (mirror({**PUT, "path": "/page-{entity_id}"}), {}, "identifies them by page-{entity_id}"),
+    "prefix only in deletes": (
+        mirror({"body": {"id": "{$.id}"}}, {**DELETE, "path": "/page-{entity_id}"}), {}, "by page-{entity_id}, but"),
     "other path field": (mirror({**PUT, "path": "/{entity_key}"}), {}, "identifies them by {entity_key}"),
     "other primaryKey with POST": (mirror(indexed("code"), BATCH_DELETE), {}, 'set primaryKey to "id"'),
     "other id in body": (mirror(indexed("id", {"id": "{$.code}"})), {}, "put {entity_id} in the field"),
@@ -178,6 +181,7 @@ CORRECT = {
     "entity_id as primaryKey": (mirror(indexed("uid", {"uid": "{entity_id}"})), {"key": ["code", "id"]}),
     "nested primaryKey": (mirror(indexed("key.id")), CHANGE),
     "same prefix": (mirror(indexed("id", {"id": "p-{$.id}"}), {**DELETE, "path": "/p-{entity_id}"}), {}),
+    "OData key": (mirror({"body": {"id": "{$.id}"}}, {**DELETE, "path": "/Pages({entity_id})"}), {}),
     "file extension": (mirror({**PUT, "path": "/{entity_id}.json"}), {}),
     "delete by column": (
         mirror(indexed("code", "{$.row}"), {"path": "/delete-batch", "body": ["{$.row.code}"]}), CHANGE),

@@ -128,6 +128,12 @@ def test_mismatching_example_fails_the_check_with_the_path_of_the_field(check):
     assert "example: does not match the schema at $.items[0].parts[0].sku: 7 is not of type 'string'" in sentence
 
 
+@pytest.mark.parametrize(("total", "level"), [(19.99, "ok"), (20, "ok"), ("text", "ok"), (19.995, "fault")])
+def test_multiple_of_is_evaluated_in_decimal(check, total, level):
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", "properties": {"total": {"multipleOf": 0.01}}}
+    assert [each for each, _ in check(schema=schema, example={"total": total})] == [level]
+
+
 def test_pattern_that_python_lacks_is_only_a_warning(check):
     [(level, sentence)] = check(schema={"type": "string", "pattern": r"^\p{L}+$"}, example="a")
     assert (level, "Python does not support the pattern" in sentence) == ("warning", True)

@@ -22,6 +22,8 @@ from relay.rules.requests.method_and_path import append_path, field_names
 from relay.text.counts import join_names
 
 _PATH_FIELD = re.compile(r"\{(\$[^{}|]*)\}")
+# The parts of a path segment that do not belong to the id, as in `42.json`, `42:update` and `Items('42')`.
+_SEGMENT_SYNTAX = re.compile(r"^\w+\('?|'?\)$|[.:]\w+$")
 _ENTITY_FIELDS = ("entity_id", "entity_key", "entity_key_sha256")
 _GUIDE = "docs/produce/mirroring.md#document-ids"
 
@@ -113,11 +115,11 @@ def _other_id_warning(write: Request, primary_key: str | None, delete: Request) 
     elif "{entity_" not in deleted_id:
         return None  # the delete uses a column, and nothing says which field the receiver takes as the id
     elif written_id := _path_id(write):
-        # Literal text can differ legitimately, as in `42.json` and `42`.
-        fields = field_names(written_id if _path_id(delete) else str(_entity_field(write)))
-        is_same = _expand(written_id, write.payload) == expected or fields == field_names(deleted_id)
+        # The literal text in a query value is unknown syntax, such as `eq.`, so then only the fields are compared.
+        is_in_query = not (_path_id(delete) or _body_id(delete))
+        is_same = _expand(written_id, write.payload) == expected or (is_in_query and _entity_field(write) == deleted_id)
     elif (written_id := _document_field(write, "id")) and "{entity_" in _expand(written_id, write.payload):
-        is_same = _expand(written_id, write.payload) in expected
+        is_same = _expand(written_id, write.payload) == expected
     else:
         # The id is unknown, but a receiver cannot find a document by a value that no write has sent.
         is_same = bool(_entity_field(write)) or (len(capture.key) == 1 and capture.key[0] in _sent_columns(write))
@@ -152,9 +154,11 @@ def _entity_field(request: Request) -> str | None:
 
 
 def _path_id(request: Request) -> str | None:
-    """Returns the last path segment that contains the entity key."""
-    segments = request.template.path.partition("?")[0].split("/")
-    return next((unquote(each) for each in reversed(segments) if set(field_names(each)) & {*_ENTITY_FIELDS}), None)
+    """Returns the id in the last path segment that contains the entity key."""
+    for segment in reversed(request.template.path.partition("?")[0].split("/")):
+        if set(field_names(segment)) & {*_ENTITY_FIELDS}:
+            return _SEGMENT_SYNTAX.sub("", unquote(segment))
+    return None
 
 
 def _body_id(request: Request) -> str | None:
