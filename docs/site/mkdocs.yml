@@ -141,6 +141,7 @@ nav:
       - docs/produce/waking.md
       - docs/deploy/
   - Operations and troubleshooting:
+      - docs/operate/retries-and-timeouts.md
       - docs/operate/runbook.md
       - docs/operate/jobs.md
       - docs/operate/dead-letters.md
