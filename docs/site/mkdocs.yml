@@ -15,7 +15,8 @@ validation:
 theme:
   name: material
   font: false # nothing is loaded from elsewhere
-  features: [content.code.copy, navigation.footer, navigation.sections, navigation.top, search.highlight, search.suggest]
+  # Without navigation.sections and navigation.expand, only the current page's section is expanded.
+  features: [content.code.copy, navigation.footer, navigation.top, search.highlight, search.suggest]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: indigo, toggle: {icon: material/weather-night, name: Dark}}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: indigo, toggle: {icon: material/weather-sunny, name: Light}}
@@ -63,9 +64,10 @@ markdown_extensions:
       # The same anchors as on GitHub.
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
 
-# The short path comes first, then the guides of each reader. A folder stands for its pages that are listed nowhere else.
+# The first three sections cover the core, so pages about optional features belong in the fourth.
+# A folder stands for its pages that are listed nowhere else.
 nav:
-  - Start here:
+  - Start:
       - README.md
       - docs/getting-started.md
       - docs/concepts.md
@@ -73,7 +75,7 @@ nav:
       - docs/receive/README.md
       - docs/deploy/small.md
       - docs/operate/README.md
-  - Send events:
+  - Integrate:
       - Languages and frameworks:
           - docs/produce/psql.md
           - docs/produce/psycopg.md
@@ -88,24 +90,9 @@ nav:
           - docs/produce/ruby.md
           - docs/produce/rails.md
           - docs/produce/php.md
-      - docs/produce/timers.md
       - docs/produce/once.md
       - docs/produce/testing.md
-      - docs/produce/triggers.md
-      - docs/produce/own-triggers.md
-      - docs/produce/mirroring.md
-      - docs/produce/bodies.md
       - docs/produce/moving.md
-      - docs/produce/
-  - Customer webhooks:
-      - docs/produce/customer-webhooks.md
-      - docs/produce/endpoints.md
-      - docs/produce/portal.md
-      - docs/produce/schemas.md
-      - docs/operate/endpoints.md
-      - docs/deploy/endpoint-proxy.md
-      - docs/produce/moving-endpoints.md
-  - Receive webhooks:
       - Example receivers:
           - docs/receive/flask.md
           - docs/receive/fastapi.md
@@ -119,63 +106,86 @@ nav:
       - docs/receive/signatures.md
       - docs/receive/deduplication.md
       - docs/receive/credentials.md
-      - docs/receive/responses.md
       - docs/receive/
-  - Deployment:
-      - docs/deploy/installing.md
-      - docs/deploy/same-container.md
-      - docs/deploy/database.md
-      - docs/deploy/managed-postgresql.md
-      - schema/README.md
-      - docs/deploy/application.md
-      - docs/deploy/rollouts.md
-      - docs/deploy/sizing.md
-      - docs/deploy/kubernetes.md
-      - docs/deploy/chart-examples.md
-      - docs/deploy/clouds.md
-      - docs/deploy/several-databases.md
-      - docs/deploy/merging-relays.md
-      - docs/deploy/moving-tenants.md
-      - docs/deploy/citus.md
-      - docs/deploy/sleeping-databases.md
-      - docs/produce/waking.md
-      - docs/deploy/
-  - Operations and troubleshooting:
+  - Run:
       - docs/operate/retries-and-timeouts.md
       - docs/operate/runbook.md
-      - docs/operate/jobs.md
-      - docs/operate/dead-letters.md
-      - docs/operate/replay.md
-      - docs/operate/backfill.md
+      - Deployment:
+          - docs/deploy/installing.md
+          - docs/deploy/same-container.md
+          - docs/deploy/database.md
+          - docs/deploy/managed-postgresql.md
+          - schema/README.md
+          - docs/deploy/application.md
+          - docs/deploy/rollouts.md
+          - docs/deploy/sizing.md
+          - docs/deploy/kubernetes.md
+          - docs/deploy/chart-examples.md
+          - docs/deploy/clouds.md
+          - docs/deploy/upgrading.md
+          - docs/deploy/
+      - Monitoring:
+          - docs/operate/dashboard.md
+          - docs/operate/timeline.md
+          - docs/operate/status.md
+          - docs/operate/alerts.md
+          - docs/operate/events.md
+          - docs/operate/tracing.md
+      - Operations:
+          - docs/operate/jobs.md
+          - docs/operate/dead-letters.md
+          - docs/operate/replay.md
+          - docs/operate/backfill.md
+          - docs/operate/retention.md
+          - docs/operate/backup.md
+          - docs/operate/failover.md
+          - docs/operate/
+  - Optional features:
+      - docs/produce/timers.md
       - docs/operate/rules.md
-      - docs/operate/retention.md
-      - docs/operate/captures.md
-      - docs/operate/backup.md
-      - docs/operate/failover.md
-      - docs/operate/dashboard.md
-      - docs/operate/timeline.md
-      - docs/operate/events.md
-      - docs/operate/tracing.md
-      - docs/operate/
+      - docs/produce/bodies.md
+      - docs/receive/responses.md
+      - Change data capture:
+          - docs/produce/triggers.md
+          - docs/produce/own-triggers.md
+          - docs/produce/mirroring.md
+          - docs/operate/captures.md
+          - docs/reference/captures.md
+      - Customer webhooks:
+          - docs/produce/customer-webhooks.md
+          - docs/produce/endpoints.md
+          - docs/produce/portal.md
+          - docs/produce/schemas.md
+          - docs/operate/endpoints.md
+          - docs/deploy/endpoint-proxy.md
+          - docs/produce/moving-endpoints.md
+      - Multiple databases:
+          - docs/deploy/several-databases.md
+          - docs/deploy/merging-relays.md
+          - docs/deploy/moving-tenants.md
+          - docs/deploy/citus.md
+      - Sleeping databases:
+          - docs/deploy/sleeping-databases.md
+          - docs/produce/waking.md
+      - docs/produce/
   - Reference:
       - docs/produce/contract.md
       - docs/reference/
       - charts/relay/README.md
-      - docs/operate/status.md
-      - docs/operate/alerts.md
-      - docs/deploy/upgrading.md
-      - docs/deploy/older-releases.md
-      - docs/stability.md
-      - CHANGELOG.md
-  - Performance and security:
-      - docs/design/performance.md
-      - docs/design/compare.md
-      - docs/design/evidence.md
-      - docs/design/faults.md
-      - SECURITY.md
-  - Design and contributing:
-      - ARCHITECTURE.md
-      - CONTRIBUTING.md
-      - DEVELOPMENT.md
-      - tests/README.md
-      - docs/design/
+      - Releases:
+          - CHANGELOG.md
+          - docs/stability.md
+          - docs/deploy/older-releases.md
+      - Performance and security:
+          - docs/design/performance.md
+          - docs/reference/measurements.md
+          - docs/design/compare.md
+          - docs/design/evidence.md
+          - docs/design/faults.md
+          - SECURITY.md
+      - Design and contributing:
+          - ARCHITECTURE.md
+          - CONTRIBUTING.md
+          - DEVELOPMENT.md
+          - tests/README.md
+          - docs/design/

@@ -16,10 +16,11 @@ PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sq
 # "notifications". Treating these words as separators removes them from queries as well as from the index.
 STOP_WORDS = ("a", "an", "and", "are", "as", "at", "be", "being", "by", "can", "do", "does", "for", "from", "how", "i",
               "if", "in", "is", "it", "my", "no", "not", "of", "on", "or", "the", "to", "what", "with")  # fmt: skip
-# Background material ranks below the guides, except for the pages that help readers evaluate the relay.
-BACKGROUND = ("docs/design/", "docs/deploy/older-releases.md", "docs/reference/measurements.md", "tests/",
-              "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "DEVELOPMENT.md")  # fmt: skip
+# Contributor and design pages rank last, except for the pages that help readers evaluate the relay.
+INTERNALS = ("docs/design/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md", "DEVELOPMENT.md")
 EVALUATION = ("docs/design/compare.md", "docs/design/performance.md")
+# Background material ranks below the guides.
+BACKGROUND = ("docs/deploy/older-releases.md", "docs/reference/measurements.md", "CHANGELOG.md")
 # The language and framework examples have nearly identical titles, and would fill the results for "send" or "webhook".
 EXAMPLES = ("asyncpg", "django", "express", "fastapi", "flask", "go", "java", "node", "php", "psql", "psycopg", "rails",
             "ruby", "spring", "sqlalchemy")  # fmt: skip
@@ -38,9 +39,11 @@ def on_config(config: MkDocsConfig) -> MkDocsConfig:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
-    """Lowers the search weight of background pages and examples without front matter, which GitHub would display."""
+    """Lowers the search weight of secondary pages here, because GitHub would display front matter."""
     path = page.file.src_uri
-    if page.file.name in EXAMPLES or (path.startswith(BACKGROUND) and path not in EVALUATION):
+    if path.startswith(INTERNALS) and path not in EVALUATION:
+        page.meta["search"] = {"boost": 0.01}
+    elif page.file.name in EXAMPLES or path in BACKGROUND:
         page.meta["search"] = {"boost": 0.5}
     return markdown
 
