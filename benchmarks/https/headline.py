@@ -1,4 +1,4 @@
-"""Produces the README's table, which compares the relay with the fastest peer over HTTPS."""
+"""Compares the relay with the fastest peer over HTTPS."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Measures the cost of HTTPS, and how a storm of TLS handshakes delays other deliveries.
 
-The part `limits` measures costs and storms, and `peers` produces the README's table. The receivers use TLS 1.3 with an
+The part `limits` measures costs and storms, and `peers` compares other job queues. The receivers use TLS 1.3 with an
 RSA certificate chain. The run fails if a job is lost, or if no peer offers the same key exchange groups as the relay.
 
 Every result is the median of its rounds. A short run has fewer jobs and rounds, and omits undici and the peers. With

@@ -11,8 +11,8 @@ from relay.config import Settings
 from relay.operator.compression import change_compression, read_compression
 
 _ROLLBACK_NOTICE = (
-    "existing jobs stay compressed: before you roll back to a release before 1.17, wait until they are finished "
-    "(docs/deploy/upgrading.md)"
+    "any jobs that are already compressed stay compressed; to roll back to 1.16 or earlier, first wait until they are "
+    "finished (docs/deploy/upgrading.md)"
 )
 
 
@@ -24,7 +24,7 @@ async def compression(context: click.Context, *, action: str | None, as_json: bo
     """Show, enable or disable the compression of large payloads in the database.
 
     Compression reduces the disk space and WAL of payloads over about 2 kB, and does not change what receivers get. It
-    uses the server's default_toast_compression. The setting applies to new jobs, and no rows are rewritten.
+    uses the default_toast_compression of the producer's session. It applies to new jobs, and no rows are rewritten.
 
     To change the setting, connect as the owner of the outbox schema. Inserts can be blocked for up to 0.4 s at a time
     while the command waits for its lock. Enabling fails with exit code 5 if a replica before release 1.17 is running.

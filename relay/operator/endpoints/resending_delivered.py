@@ -136,7 +136,7 @@ async def _prepare(
     if selection.topic is not None:
         topics = [topic for topic in topics if selection.topic in matching_patterns(topic)]
         if not topics:
-            raise InvalidFieldError("topic", "expected a topic of the catalog, or a pattern that matches one")
+            raise InvalidFieldError("topic", "matches no topic in the catalog; check its spelling, or omit it")
     parameters = {"tenant": scope.tenant, "name": name, "since": since, "until": until or LATEST, "topics": topics}
     if position is None:
         [bounds] = await scope.database.fetch("endpoint_delivered_bounds", {**parameters, "batch_size": _BOUNDS_SIZE})
