@@ -33,6 +33,8 @@ from tests.support.receiver import Receiver
 ORDER = {"guarantees": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 STRESS = Path(__file__).with_name("stress")
 
+# One test file loads this package as a plugin, which would fail if another file had already imported it normally.
+pytest.register_assert_rewrite("relay.testing")
 
 # Make Hypothesis try the same examples in every run. Also remove its default deadline of 200 ms per example, which any
 # example can exceed on a busy machine.

@@ -37,7 +37,7 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     assert levels(result) == dict.fromkeys(
         ["configuration", "connections", "memory", "database", "schema", "privileges", "clock", "tables", "registry"],
         "ok",
-    ) | {"listen": "ok", "served": "warning", "two-phase": "warning"}
+    ) | {"compression": "ok", "listen": "ok", "served": "warning", "two-phase": "warning"}
     assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in verdicts(result)["configuration"][1]
     text = await relay("check")
     starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]

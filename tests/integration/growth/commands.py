@@ -23,7 +23,7 @@ NEUTRAL = {
     *("--config", "--database", "--json", "--by", "--why", "--yes", "--dry-run", "--rate", "--skip-unreachable"),
     *("--sql", "--after", "--roles", "--fail-on-findings", "--time-limit", "--for", "--once", "--user", "--column"),
     *("--changed", "--shape", "--as-text", "--backlog", "--description", "--header", "--no-headers", "--secret"),
-    *("--url", "--on-dead", "--filter", "--despite-sessions", "--cursor"),
+    *("--url", "--on-dead", "--filter", "--despite-sessions", "--cursor", "--migrate"),
 }
 
 
@@ -169,6 +169,7 @@ CHANGES = [
         *(f"endpoint {verb} {{down}}" for verb in ("pause", "resume", "disable", "enable")),
         "endpoint rekey",
         "advance-ids --past 1000000000",
+        "compression",
         story="one job",
     ),
     Case("command", "job erase --why asked 999999999 --yes", story="one job", code=5, script=_orphan_a_response),

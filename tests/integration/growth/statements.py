@@ -14,6 +14,8 @@ _PACKAGE = Path(relay.__file__).parent
 #: Keyed by the path of a directory or file within `relay`, without the file extension.
 NOT_RUN = {
     "database/sql/migrate": "Migrations are exempt.",
+    "database/sql/compression/compression_disable": "It changes only the catalog.",
+    "database/sql/compression/compression_enable": "It changes only the catalog.",
     "database/sql/endpoints/endpoint_indexes": "It reads only the catalog.",
     "database/sql/endpoints/index_job_endpoint_due": "Migrations are exempt.",
     "database/sql/endpoints/index_job_tenant": "Migrations are exempt.",

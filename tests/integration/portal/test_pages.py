@@ -102,6 +102,7 @@ async def test_untrusted_text_is_html_escaped_on_every_page(acme, portal, connec
     paths = [page.path for page in portal.portal.pages if page.method == "GET"]
     paths = [each.replace("/events/{event}", event(job_id)).format(endpoint=name) for each in paths]
     pages = [await customer.get(f"{path}?entity={MARKUP}&done={MARKUP}") for path in paths]
+    pages = [page for page in pages if page.headers["content-type"] != "application/json"]  # the OpenAPI download
     pages.append(await customer.submit(f"/endpoints/{name}/test"))
     assert {(page.status_code, "<img" in page.text) for page in pages} == {(200, False)}
     assert f"{MARKUP} Request" in text(pages[-1])

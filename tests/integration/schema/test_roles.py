@@ -153,14 +153,14 @@ async def test_reader_role_can_read_destination_and_replica_status(database: str
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]
 
 
-async def test_public_has_no_privileges_except_execute_on_four_helper_functions(connection: Connection) -> None:
+async def test_public_has_no_privileges_except_execute_on_five_helper_functions(connection: Connection) -> None:
     query = (
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
     # outbox.longest_wait_s calls after_endpoints, which runs with its caller's privileges. A column default and the
-    # triggers of outbox.job call the other functions, which read only their arguments and a setting.
-    public = ["after_endpoints", "check_job", "default_priority", "is_event_topic"]
+    # relay's triggers and statements call the others, which read only their arguments and a setting.
+    public = ["after_endpoints", "check_job", "content_bytes", "default_priority", "is_event_topic"]
     assert sorted(await column(connection, query)) == public
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
@@ -171,15 +171,16 @@ async def test_public_has_no_privileges_except_execute_on_four_helper_functions(
     assert not await value(connection, "SELECT has_schema_privilege('public', 'outbox', 'USAGE, CREATE')")
 
 
-async def test_every_function_sets_its_search_path(connection: Connection) -> None:
+async def test_no_function_depends_on_the_callers_search_path(connection: Connection) -> None:
     query = (
         "SELECT DISTINCT setting FROM pg_proc, unnest(proconfig) AS setting"
         " WHERE pronamespace = 'outbox'::regnamespace AND setting LIKE 'search_path=%'"
     )
     assert await column(connection, query) == ["search_path=pg_catalog, pg_temp"]
+    # The names in a SQL-standard body (prosqlbody) are resolved when the function is created.
     without = (
         "SELECT count(*) FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
-        " AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (proconfig), false)"
+        " AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (proconfig), false) AND prosqlbody IS NULL"
     )
     assert await value(connection, without) == 0
 
