@@ -17,7 +17,6 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from relay.model.claim import START, Capacity, ClaimRange, ClaimResult, Cursor, FirstDue, ScannedRange
-from relay.model.delivery import DEFAULT_PRIORITY
 from relay.text.times import EARLIEST
 
 _SHORT_OVERLAP_S, _LONG_OVERLAP_S = 0.1, 2.0
@@ -92,7 +91,7 @@ class _RangeKey(NamedTuple):
     retries: bool
 
 
-_DEFAULT_RANGE = _RangeKey(priority=DEFAULT_PRIORITY, retries=False)
+_DEFAULT_RANGE = _RangeKey(priority=1, retries=False)
 _FIRST_ATTEMPTS_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (False, True)]
 _RETRIES_FIRST = [_RangeKey(priority, retries) for priority in PRIORITIES for retries in (True, False)]
 
