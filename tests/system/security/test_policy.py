@@ -1,4 +1,4 @@
-"""Every test that threats.toml lists for a protection in SECURITY.md exists."""
+"""Every test that threats.toml lists for a protection in docs/reference/threat-model.md exists."""
 
 import re
 import tomllib
