@@ -20,7 +20,6 @@ from tools.generators import (
     chart_schema,
     cli_reference,
     completion,
-    nightly_results,
     reference,
 )
 
@@ -33,7 +32,6 @@ GENERATORS: dict[Path, Callable[[], str]] = {
     completion_stubs.FILE: completion.render_stubs,
     cli_reference.PAGE: cli_reference.render_cli_reference,
     changes_table.PAGE: changes_table.render_page,
-    nightly_results.PAGE: nightly_results.render_page,
     chart_schema.SCHEMA: chart_schema.schema,
     helm.CHART / "README.md": chart_readme.readme,
     chart_golden.FILE: chart_golden.render,

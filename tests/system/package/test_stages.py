@@ -10,12 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.git import git
 from tests.support.markdown import ROOT, text
 
 pytestmark = pytest.mark.linux
 
-EVIDENCE = "docs/design/evidence.md"
 PARTS = """
 stage first 60 touch first
 stage failing 60 sh -c 'exit 3'
@@ -134,6 +132,14 @@ def test_stages_can_be_selected_by_group_or_former_name(tmp_path: Path) -> None:
     assert [name for name, _ in results(done.stdout)] == ["a", "b", "d"]
 
 
+def test_every_nightly_stage_belongs_to_exactly_one_group() -> None:
+    script = text(".ci/nightly")
+    grouped = " ".join(re.findall(r"^group \S+ (.+)$", script, re.MULTILINE)).split()
+    defined = re.findall(r"^ *stage (\S+)", script, re.MULTILINE)
+    assert defined
+    assert sorted(grouped) == sorted(set(defined)) == sorted(defined)
+
+
 @pytest.mark.parametrize(
     ("command", "result"),
     [
@@ -147,43 +153,6 @@ def test_stage_is_reported_as_skipped_only_if_all_its_tests_were_skipped(
     tmp_path: Path, command: str, result: str
 ) -> None:
     assert results(nightly(project(tmp_path, f"stage a 60 sh -c '{command}'")).stdout) == [("a", result)]
-
-
-def recording(folder: Path, **commands: str) -> str:
-    """Commits a project that records the results of these stages, and returns the commit."""
-    stages = "".join(f"stage {name} 60 sh -c '{command}'\n" for name, command in commands.items())
-    project(folder, f"source .ci/record\nLENGTH=short\ngroup all {' '.join(commands)}\n{stages}")
-    for path in (".ci/record", "tools/generators/nightly_results.py", EVIDENCE):
-        (folder / path).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / path, folder / path)
-    git(folder, "init")
-    git(folder, "add", ".")
-    git(folder, "-c", "user.name=Ada", "-c", "user.email=ada@example.com", "commit", "--no-gpg-sign", "-m", "Start")
-    return git(folder, "rev-parse", "--short=8", "HEAD").decode().strip()
-
-
-def published(folder: Path) -> list[tuple[str, str, str]]:
-    return re.findall(r"\| `all` \| `(\w+)` \| (\S*) \| \w* \| (.+) \|", (folder / EVIDENCE).read_text())
-
-
-@pytest.mark.needs("git")
-def test_overlapping_runs_publish_only_their_own_results(tmp_path: Path) -> None:
-    commit = recording(tmp_path, a="cat .git/pipe", b="echo > .git/pipe; exit 3", c="exit 77", d="true")
-    os.mkfifo(tmp_path / ".git/pipe")
-    with subprocess.Popen(["bash", tmp_path / ".ci/nightly", "a"]):
-        nightly(tmp_path, "ONLY=b c")
-    expected = [("a", commit, "passed"), ("b", commit, "failed"), ("c", commit, "skipped"), ("d", "", "not run")]
-    assert published(tmp_path) == expected
-
-
-@pytest.mark.needs("git")
-def test_rerun_with_an_uncommitted_fix_replaces_the_result_and_is_marked_dirty(tmp_path: Path) -> None:
-    commit = recording(tmp_path, a="test -e fix")
-    nightly(tmp_path)
-    assert published(tmp_path) == [("a", commit, "failed")]
-    (tmp_path / "fix").touch()
-    nightly(tmp_path)
-    assert published(tmp_path) == [("a", f"{commit}-dirty", "passed")]
 
 
 def test_parallel_stages_run_concurrently_and_a_background_failure_fails_the_run(tmp_path: Path) -> None:
@@ -235,4 +204,4 @@ def test_ci_run_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None
     (tmp_path / "test-slow.txt").write_text("\n".join(lines[1::2]))
     targets = "test test-slow:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
     done = run_ci(tmp_path, targets, "test", "test-slow")
-    assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "part"]) in done.stdout
+    assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "stage"]) in done.stdout
