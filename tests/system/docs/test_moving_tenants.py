@@ -282,10 +282,11 @@ async def test_tenant_move_fails_while_a_replay_is_running(connection):
             await connection.execute(snippet(PAGE, "take").encode())
 
 
-async def test_tenant_move_copies_all_job_columns_except_id_lease_and_discard_fields(connection):
+async def test_tenant_move_copies_all_job_columns_except_id_size_lease_and_discard_fields(connection):
     [copied] = re.findall(r"INSERT INTO outbox\.job \((.*?)\)", snippet(PAGE, "put"), re.DOTALL)
     left_out = {name for (name,) in await rows(connection, COLUMNS)} - set(re.findall(r"\w+", copied))
-    assert left_out == {"id", "locked_until", "locked_by", "discard_reason", "superseded_by"}
+    # The insert trigger computes uncompressed_bytes again.
+    assert left_out == {"id", "uncompressed_bytes", "locked_until", "locked_by", "discard_reason", "superseded_by"}
 
 
 def test_citus_guide_creates_the_same_views_and_tables_as_the_tenant_move_guide() -> None:
