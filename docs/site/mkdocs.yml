@@ -50,6 +50,7 @@ plugins:
         docs/receivers.md: docs/receive/README.md
         docs/receivers/python.md: docs/receive/python.md
         docs/reference/early-tries.md: docs/reference/retries.md
+        docs/reference/measurements.md: docs/design/performance.md
         docs/testing.md: docs/produce/testing.md
         docs/tracing.md: docs/operate/tracing.md
 
@@ -178,10 +179,10 @@ nav:
           - docs/deploy/older-releases.md
       - Performance and security:
           - docs/design/performance.md
-          - docs/reference/measurements.md
           - docs/design/compare.md
           - docs/design/evidence.md
           - docs/design/faults.md
+          - docs/reference/threat-model.md
           - SECURITY.md
       - Design and contributing:
           - ARCHITECTURE.md

@@ -1,4 +1,4 @@
-"""Sizes a replica's payload budget to its memory limit. The estimates come from docs/reference/measurements.md."""
+"""Sizes a replica's payload budget to its memory limit. The estimates come from docs/design/performance.md."""
 
 import math
 from collections import Counter

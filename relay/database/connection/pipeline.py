@@ -2,7 +2,7 @@
 
 psycopg still converts values and waits on the socket. Its cursors and pipelines are bypassed, because they use more CPU
 and send each statement in a separate packet. As a result, this module depends on undocumented psycopg APIs. See
-docs/design/libraries.md for the measured gain.
+docs/design/performance.md for the measured gain.
 """
 
 import hashlib

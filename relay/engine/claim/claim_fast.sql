@@ -4,7 +4,7 @@
 -- priorities. The caller must have a free slot for every job that could start.
 --
 -- This statement duplicates part of claim.sql to reduce the latency from commit to delivery. It is worth keeping only
--- while it saves at least 10 percent. docs/design/scheduler.md has the measurement.
+-- while it saves at least 10 percent.
 --
 -- The caller must follow up with claim.sql if `due` exceeds the number of started jobs or reaches `batch_size`. A job
 -- behind its lane's holder stays pending, as it does in claim.sql when another session has locked the holder, so the

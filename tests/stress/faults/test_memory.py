@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.timed, pytest.mark.timeout(180)]
 MIB = 1_048_576
 JOBS, KILLS = 150, 3
 BUDGET_MIB = 16
-# Base process memory (docs/reference/measurements.md), plus the payload budget, plus twice the budget as headroom.
+# Base process memory (docs/design/performance.md), plus the payload budget, plus twice the budget as headroom.
 LIMIT_MIB = 80 + 3 * BUDGET_MIB
 INSERT_15_EACH = """
 INSERT INTO outbox.job (topic, destination, payload)
