@@ -1,16 +1,24 @@
 """Generates docs/reference/cli.md from the CLI's help text, as part of `make generate`."""
 
+import copy
 from collections.abc import Iterator
 
 import click
 
-from relay.cli import main
+from relay.cli import main, options
 from tests.support.markdown import ROOT
 
 PAGE = ROOT / "docs/reference/cli.md"
 
 # The width of click's help on a wide terminal, given main's max_content_width.
 _WIDTH = 98
+
+# Most commands share these options, so the page describes them once.
+_COMMON = click.command(add_help_option=False)(
+    options.add_options(options.database_option, options.json_option, options.by_option, options.why_option)(
+        lambda: None
+    )
+)
 
 _INTRODUCTION = """\
 # CLI reference
@@ -24,6 +32,15 @@ line, with durations in seconds. Output is colored only on a terminal; set `NO_C
 
 ## Exit codes
 
+"""
+
+_COMMON_OPTIONS = """
+## Common options
+
+Every command accepts `-h` or `--help`, and `--config`. Most commands also accept some of the following options:
+
+```text
+{}```
 """
 
 _COMPLETION = """
@@ -42,14 +59,28 @@ _RELAY_COMPLETE=fish_source relay | source            # in ~/.config/fish/comple
 def render_cli_reference() -> str:
     """Returns the page for all commands as Markdown."""
     exit_codes = "\n".join(line for line in (main.__doc__ or "").splitlines() if line.startswith("|"))
-    pages = [f"## `{path}`\n\n```text\n{text}\n```\n" for path, text in _pages(main.main, None, "relay")]
-    return _INTRODUCTION + exit_codes + "\n" + _COMPLETION + "\n" + "\n".join(pages)
+    context = click.Context(_COMMON, terminal_width=_WIDTH)
+    formatter = context.make_formatter()
+    _COMMON.format_options(context, formatter)
+    common = _COMMON_OPTIONS.format(formatter.getvalue())
+    sections = "\n".join(_render_sections(main.main, None, "relay"))
+    return _INTRODUCTION + exit_codes + "\n" + common + _COMPLETION + "\n" + sections
 
 
-def _pages(command: click.Command, above: click.Context | None, name: str) -> Iterator[tuple[str, str]]:
-    context = click.Context(command, above, name, **{**command.context_settings, "terminal_width": _WIDTH})
-    yield context.command_path, command.get_help(context)
+def _render_sections(command: click.Command, parent: click.Context | None, name: str) -> Iterator[str]:
+    """Yields the help of `command` and of its subcommands, without the descriptions of the common options."""
+    settings = {**command.context_settings, "terminal_width": _WIDTH}
+    context = click.Context(command, parent, name, **settings)
+    common_records = [option.get_help_record(context) for option in _COMMON.params]
+    common = [option for option in command.params if option.get_help_record(context) in common_records]
+    shortened = copy.copy(command)
+    shortened.params = [option for option in command.params if option not in common]
+    shortened.add_help_option = False
+    section = f"## `{context.command_path}`\n\n```text\n{shortened.get_help(context)}\n```\n"
+    if common:
+        section += f"\nCommon options: {', '.join(f'`{option.opts[0]}`' for option in common)}\n"
+    yield section
     if isinstance(command, click.Group):
         for each in command.list_commands(context):
-            if (below := command.get_command(context, each)) is not None:
-                yield from _pages(below, context, each)
+            if (subcommand := command.get_command(context, each)) is not None:
+                yield from _render_sections(subcommand, context, each)

@@ -29,7 +29,18 @@ def test_commands_have_examples_and_options_have_help_texts() -> None:
 async def test_cli_reference_contains_the_help_text(run_relay: Relay) -> None:
     result = await run_relay("job", "show", "-h", COLUMNS="120")
     assert result.code == 0
-    assert result.out.strip() in PAGE.read_text(encoding="utf-8")
+    assert result.out.partition("Options:")[0].strip() in PAGE.read_text(encoding="utf-8")
+
+
+def test_cli_reference_lists_every_option_in_its_commands_section() -> None:
+    sections = dict(
+        re.findall(r"^## `(.+?)`\n(.*?)(?=^## |\Z)", PAGE.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
+    )
+    for path, command in commands(main.main).items():
+        listed = re.findall(r"^  (?:-\w, )?(--[\w-]+)", sections[path], re.MULTILINE)
+        listed += re.findall(r"--[\w-]+", sections[path].partition("Common options:")[2])
+        options = [option for option in command.params if isinstance(option, click.Option) and not option.hidden]
+        assert {max(option.opts, key=len) for option in options} <= set(listed), path
 
 
 async def complete(run_relay: Relay, configured: Path, *typed: str, **variables: str) -> list[str]:
