@@ -1,5 +1,6 @@
 """Hooks of MkDocs: the site has the pages of the repository at their own paths, and the files that they link to."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -46,6 +47,17 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     elif page.file.name in EXAMPLES or path in BACKGROUND:
         page.meta["search"] = {"boost": 0.5}
     return markdown
+
+
+@event_priority(-100)  # the plugin `search` must have written its index
+def on_post_build(config: MkDocsConfig) -> None:
+    """Halves the search weight of page titles, which would otherwise outrank a section that matches the whole query."""
+    file = Path(config.site_dir, "search/search_index.json")
+    index = json.loads(file.read_text(encoding="utf-8"))
+    for entry in index["docs"]:
+        if "#" not in entry["location"]:
+            entry["boost"] = entry.get("boost", 1) / 2
+    file.write_text(json.dumps(index, separators=(",", ":")), encoding="utf-8")
 
 
 def _named(entries: list[Any]) -> Iterator[str]:
