@@ -25,6 +25,8 @@ BACKGROUND = ("docs/deploy/older-releases.md", "CHANGELOG.md")
 # The language and framework examples have nearly identical titles, and would fill the results for "send" or "webhook".
 EXAMPLES = ("asyncpg", "django", "express", "fastapi", "flask", "go", "java", "node", "php", "psql", "psycopg", "rails",
             "ruby", "spring", "sqlalchemy")  # fmt: skip
+# These are full guides, although they share their file names with examples.
+GUIDES = ("docs/produce/django.md", "docs/produce/rails.md")
 
 
 @event_priority(100)  # the plugin `search` copies its settings in its own on_config
@@ -44,7 +46,7 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
     path = page.file.src_uri
     if path.startswith(INTERNALS) and path not in EVALUATION:
         page.meta["search"] = {"boost": 0.01}
-    elif page.file.name in EXAMPLES or path in BACKGROUND:
+    elif (page.file.name in EXAMPLES and path not in GUIDES) or path in BACKGROUND:
         page.meta["search"] = {"boost": 0.5}
     return markdown
 
