@@ -14,9 +14,11 @@ ROOT = Path(__file__).parents[2]
 PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sql", "charts/*/*.md",
             "charts/*/rules/*", "tests/*.md", "charts/*/dashboards/*", "relay/engine/__init__.py")  # fmt: skip
 # The search treats each query word as a prefix and skips its own stop word filter, so "not" would match
-# "notifications". Treating these words as separators removes them from queries as well as from the index.
+# "notifications". Treating these words as separators removes them from queries as well as from the index. "relay" is
+# a prefix of every metric and alert name, so those lists would be the top results of any query that contains it.
 STOP_WORDS = ("a", "an", "and", "are", "as", "at", "be", "being", "by", "can", "do", "does", "for", "from", "how", "i",
-              "if", "in", "is", "it", "my", "no", "not", "of", "on", "or", "the", "to", "what", "with")  # fmt: skip
+              "if", "in", "is", "it", "my", "no", "not", "of", "on", "or", "relay", "the", "to", "what",
+              "with")  # fmt: skip
 # Contributor and design pages rank last, except for the pages that help readers evaluate the relay.
 INTERNALS = ("docs/design/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md", "DEVELOPMENT.md")
 EVALUATION = ("docs/design/compare.md", "docs/design/performance.md")
