@@ -3,8 +3,9 @@
 import math
 
 from relay.endpoints.tenant_slots import TenantSlots
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD
+from relay.engine.flow.payload_budget import PayloadBudget
 
 # During a mass failure (very many failing endpoints), failing endpoints get only occasional test requests, and are
 # evicted from the cache. A mass failure is assumed to last at least this long, because the evictions would otherwise
@@ -15,9 +16,9 @@ _MASS_FAILURE_LINGER_S = 10.0
 class EndpointBudgets:
     """The connection slots and payload bytes of all endpoints. One tenant may use at most `per_tenant` connections."""
 
-    def __init__(self, *, connections: int, per_tenant: int, payload_bytes: int) -> None:
+    def __init__(self, *, connections: int, per_tenant: int, payloads: PayloadBudget) -> None:
         self.slots = SharedSlots(TenantSlots(connections, per_tenant))
-        self.payloads = PayloadBudget(payload_bytes)
+        self.payloads = payloads
         self._mass_failure_until_s = -math.inf
 
     def in_mass_failure(self, now_s: float, sifting: int = 0) -> bool:

@@ -1,7 +1,7 @@
 """Sets up the claim, poll and heartbeat loops for one database's configured destinations (as opposed to endpoints)."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
@@ -63,6 +63,7 @@ class ConfiguredGroup:
         self._loops = loops
         self._flag = flag
         self._port = port
+        self._dispatcher = dispatcher
         dispatcher.sources[engine.database_name] = JobSource(
             deliver=engine.make_deliver(send),
             settle=engine.settle,
@@ -145,6 +146,10 @@ class ConfiguredGroup:
     def health_statements(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:  # noqa: ARG002
         """Returns no statements, because the heartbeat reports the health of configured destinations."""
         return ()
+
+    def chain_limits(self, names: Sequence[str]) -> Mapping[str, int]:
+        """Returns how many payload bytes a settle may fetch for each destination."""
+        return self._dispatcher.chain_limits(names)
 
     async def leave_fleet(self) -> None:
         """Records in the database that this replica has stopped claiming jobs, for the other replicas to read."""

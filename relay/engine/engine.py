@@ -5,7 +5,7 @@ The stages do not call each other directly. Each stage receives its dependencies
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
@@ -19,8 +19,8 @@ from relay.engine.claim.notify import IdleFlagWriter
 from relay.engine.claim.policy import ClaimPolicy
 from relay.engine.claim.store import ClaimStore
 from relay.engine.deliver.attempt import Deliverer, Send
-from relay.engine.dispatch.budgets import PayloadBudget
 from relay.engine.dispatch.dispatcher import Deliver
+from relay.engine.flow.payload_budget import PayloadBudget
 from relay.engine.host import Host
 from relay.engine.lease_owner import LeaseOwner
 from relay.engine.leases.keeper import LeaseKeeper
@@ -99,6 +99,9 @@ class DestinationGroup(Protocol):
     def health_statements(self, settlements: Sequence[Settlement]) -> Sequence[Statement]:
         """Returns statements that record destination health in the settle transaction. See `SettleStore`."""
 
+    def chain_limits(self, names: Sequence[str]) -> Mapping[str, int]:
+        """Returns how many payload bytes a settle may fetch for each of these destinations of the group."""
+
 
 class Engine:
     """The components shared by all destinations of one database: the stores, lease renewal, settling and the sweep.
@@ -153,6 +156,7 @@ class Engine:
             health_statements=lambda batch: [
                 statement for group in self.groups for statement in group.health_statements(batch)
             ],
+            chain_limits=self._chain_limits,
         )
         self.settler = Settler(
             self.settle_store,
@@ -185,12 +189,16 @@ class Engine:
         The step first waits while too many outcomes are waiting to be written. If the system clock has jumped, the step
         also resynchronizes with the database's clock, which provides the timestamps for signing the claimed jobs.
         """
-        claim = payloads.track_claims(Claimer(self.claim_store, policy, on_claimed=self._on_claimed).step)
+        claimer = Claimer(self.claim_store, policy, on_claimed=self._on_claimed)
 
         async def step() -> float:
             if self.clock.has_jumped():
                 await self.clock.synchronize(self.database)
-            return await claim()
+            payloads.running_claims += 1
+            try:
+                return await claimer.step()
+            finally:
+                payloads.running_claims -= 1
 
         return self.settler.apply_backpressure(step)
 
@@ -271,6 +279,13 @@ class Engine:
         self.context.on_outcome(settlement)
         if self.settler.put(settlement):
             self.loops.wake(LoopName.SETTLE)
+
+    def _chain_limits(self, names: Collection[str]) -> Mapping[str, int]:
+        limits: dict[str, int] = {}
+        for group in reversed(self.groups):
+            if served := [name for name in names if name not in limits and group.serves(name)]:
+                limits |= group.chain_limits(served)
+        return limits
 
     def _on_settled(self, batch: Sequence[Settlement], settled: SettleResult, sent_s: float) -> None:
         self._counters.record_settle(batch, settled, sent_s)

@@ -8,6 +8,8 @@ from typing import Literal, NamedTuple
 from relay.model.delivery import FencingToken, Job
 from relay.model.discard import DiscardedJob
 
+MAX_PAYLOAD_BYTES = 1 << 20
+
 
 class Capacity(NamedTuple):
     """How many jobs may be claimed for a destination, and how many of those jobs may be retries.
@@ -58,13 +60,18 @@ class ClaimRange:
 
 @dataclass(frozen=True, slots=True)
 class ScannedRange:
-    """How many due jobs a claim locked for one destination and priority, and the index position of the last job."""
+    """How many due jobs a claim locked for one destination and priority, and the index position of the last job.
+
+    `needed_bytes` is the size of the destination's first job that had a slot but exceeded the claim's payload limit, or
+    0 if there was no such job.
+    """
 
     destination: str
     priority: int
     rows: int
     last: Cursor
     retries: bool = False
+    needed_bytes: int = 0
 
 
 class FirstDue(NamedTuple):

@@ -37,6 +37,8 @@ class DatabaseDispatcherPort:
         self._claims: dict[str, tuple[int, bool]] = {}
         # The destinations for which the current claim returned more jobs than the queue could accept.
         self._overbooked: set[str] = set()
+        # The destinations for which the current claim returned any job.
+        self._claimed: set[str] = set()
         self._began_s = 0.0
         self._was_slow = False
         self._stopping = False
@@ -96,6 +98,7 @@ class DatabaseDispatcherPort:
             return self._scheduler.backlogs(name).is_barred(self._database, now_s)
 
         claimed = {job.destination for job in jobs if not job.chained}
+        self._claimed |= claimed
         remaining = {
             name: 0 if is_barred(name) else self._claims[name][0] + queues[name].free_capacity(now_s)
             for name in claimed
@@ -115,20 +118,29 @@ class DatabaseDispatcherPort:
         self._dispatcher.accept(prioritized, prioritize=True)
         self._dispatcher.accept(regular)
 
-    def report_backlog(self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None) -> None:
+    def report_backlog(
+        self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None, needed_bytes: int = 0
+    ) -> None:
         """Records the end of a claim, and lets the next database claim. See `Dispatcher.report_backlog`."""
         now_s, database = time.monotonic(), self._database
         backlogs = self._scheduler.backlogs(name)
         has_more = has_more or name in self._overbooked
         self._overbooked.discard(name)
+        has_claimed = name in self._claimed
+        self._claimed.discard(name)
         self._claims.pop(name, None)
         self._was_slow = now_s - self._began_s > FAST_CLAIM_S
         backlogs.leave(database)
-        if has_more and not self._stopping:
+        if needed_bytes and not has_claimed and not self._stopping:
+            # Keep the turn. Otherwise, another database's smaller jobs could always take the memory first.
+            self._order(backlogs).put_back(database)
+        elif has_more and not self._stopping:
             self._order(backlogs).join(database)
         elif has_retries and not self._stopping:
             backlogs.retries[database] = None
-        self._dispatcher.report_backlog(name, has_more=has_more, has_retries=has_retries, limit=limit)
+        self._dispatcher.report_backlog(
+            name, has_more=has_more, has_retries=has_retries, limit=limit, needed_bytes=needed_bytes
+        )
         backlogs.publish()
         # Do not let the next database claim if its claim would be futile: the payload budget is exhausted, or
         # `max_in_flight_total` applies and no slot has been freed since this claim began.
@@ -152,13 +164,9 @@ class DatabaseDispatcherPort:
             name
         )
 
-    def bytes_in_use(self, name: str) -> int:
-        """The payload bytes of a destination's jobs from all databases."""
-        return self._dispatcher.bytes_in_use(name)
-
-    def bytes_available(self) -> int:
-        """The remaining payload budget in bytes, which all destinations share."""
-        return self._dispatcher.bytes_available()
+    def claim_limits(self, names: Sequence[str]) -> list[int]:
+        """See `Dispatcher.claim_limits`. All databases share a destination's payload limit."""
+        return self._dispatcher.claim_limits(names)
 
     def stop(self) -> None:
         """Stops dispatching this database's jobs and releases the queued ones. Requests in flight continue."""

@@ -10,10 +10,11 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import apply_holds, apply_resumes
+from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.flow.flow_control import State
+from relay.engine.flow.payload_budget import PayloadBudget
 from relay.model.flow import FlowState, StoredHold
 from relay.model.served import ServedDestinations
 from relay.multidb.backlogs import DestinationBacklogs

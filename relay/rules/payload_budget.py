@@ -15,18 +15,22 @@ DEFAULT_BYTES = 256 * _MIB
 # The baseline memory of a replica with the web server and tracing enabled, before it claims any jobs.
 _BASE_BYTES = 100 * _MIB
 _DATABASE_BYTES = _MIB
-# The smallest default payload budget. A destination with a request in flight claims more jobs only while over 2 MiB of
-# the budget are free, so a smaller budget would throttle even small jobs. Configured destinations and tenant endpoints
-# each need this much.
+# The smallest default payload budget and ceiling. Configured destinations and tenant endpoints each need this much, to
+# have room for several payloads of 1 MiB in addition to the part that is reserved for prompt receivers.
 _MINIMUM_BYTES = 8 * _MIB
+_MINIMUM_CEILING_BYTES = 12 * _MIB
 _SETTING = "replica.payload_budget_bytes"
 
 
 @dataclass(frozen=True, slots=True)
 class PayloadPlan:
-    """The effective payload budget in bytes, a message that explains it, and a warning if it may not fit in memory."""
+    """The effective payload budget in bytes, a message that explains it, and a warning if it may not fit in memory.
+
+    `ceiling` is the memory available for payloads, including those that are fetched although the budget is exhausted.
+    """
 
     size: int
+    ceiling: int
     description: str
     warning: str | None
 
@@ -47,7 +51,8 @@ def plan_payload_budget(
     base = _BASE_BYTES + databases * _DATABASE_BYTES
     bodies = _Bodies.of(destinations)
     free = memory_bytes - base - _connection_bytes(destinations, memory_bytes, max_connections, endpoints=endpoints)
-    minimum = _MINIMUM_BYTES * (2 if endpoints else 1)
+    groups = 2 if endpoints else 1
+    minimum = _MINIMUM_BYTES * groups
     largest = max(minimum, bodies.budget_within(free) // _MIB * _MIB)
     size = setting or min(DEFAULT_BYTES, largest)
 
@@ -74,15 +79,8 @@ def plan_payload_budget(
             f"{_SETTING} is {size} ({_mib(size)}), which does not fit in {memory}, {risk}; remove the setting, "
             f"lower it to {largest}, or raise the memory limit to at least {needed(size)}"
         )
-    elif largest < min(DEFAULT_BYTES, len(destinations) * _MIB):
-        # Warn only if memory is too small for the default budget. Otherwise, most installations with thousands of
-        # destinations would get this warning.
-        warning = (
-            f"each of the {len(destinations):,} destinations can hold one job beyond {_SETTING}, which does not fit "
-            f"in {memory} if payloads approach 1 MiB; if they do, raise the memory limit to at least "
-            f"{needed(len(destinations) * _MIB)}"
-        )
-    return PayloadPlan(size, f"a budget of {_mib(size)} for payloads, {reason}", warning)
+    ceiling = max(size, largest, _MINIMUM_CEILING_BYTES * groups)
+    return PayloadPlan(size, ceiling, f"a budget of {_mib(size)} for payloads, {reason}", warning)
 
 
 @dataclass(frozen=True, slots=True)

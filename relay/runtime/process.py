@@ -12,9 +12,10 @@ from relay.config.memory import payload_plan
 from relay.config.sections import RetentionSection
 from relay.endpoints.budgets import EndpointBudgets
 from relay.engine.claim.idle_flag import NotifyLocks
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.engine import EngineContext
 from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.flow.payload_budget import PayloadBudget
 from relay.engine.loops import Loops
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
@@ -101,7 +102,7 @@ class Process:
             self.destinations,
             group=self.group,
             slots=SharedSlots(FairSlots(senders.configured.pool.size)),
-            payloads=PayloadBudget(self._payload_share()),
+            payloads=PayloadBudget(*self._payload_share()),
             rng=self.rng,
         )
         self.endpoint_budgets: EndpointBudgets | None = None
@@ -109,20 +110,21 @@ class Process:
             self.endpoint_budgets = EndpointBudgets(
                 connections=senders.endpoints.pool.size,
                 per_tenant=self.endpoint_policy.max_in_flight_per_tenant,
-                payload_bytes=self._payload_share(),
+                payloads=PayloadBudget(*self._payload_share()),
             )
 
-    def _payload_share(self) -> int:
-        """Returns each dispatcher's payload budget: half of the total if endpoints are enabled, otherwise all of it."""
-        return self.payload_plan.size // (1 if self.senders.endpoints is None else 2)
+    def _payload_share(self) -> tuple[int, int]:
+        """Returns each dispatcher's payload budget and ceiling. If endpoints are enabled, they get half of each."""
+        groups = 1 if self.senders.endpoints is None else 2
+        return self.payload_plan.size // groups, self.payload_plan.ceiling // groups
 
     def resize_payload_budget(self) -> None:
         """Recomputes the payload budget after a reload, because new destinations and body templates need memory too."""
         previous = self.payload_plan
         self.payload_plan = payload_plan(self.settings, self.destinations.values(), self._memory_bytes)
-        self.scheduler.dispatcher.payloads.size = self._payload_share()
+        self.scheduler.dispatcher.payloads.resize(*self._payload_share())
         if self.endpoint_budgets is not None:
-            self.endpoint_budgets.payloads.size = self._payload_share()
+            self.endpoint_budgets.payloads.resize(*self._payload_share())
         if self.payload_plan.warning != previous.warning:
             self.warn_if_memory_low()
 

@@ -43,7 +43,8 @@
 -- a user has added.
 --
 -- Returns one row per started job, plus one row with a null id per range that had due rows. A range's row contains the
--- number of rows `scanned` and the position of the last row, from which the next claim can continue.
+-- number of rows `scanned` and the position of the last row, from which the next claim can continue. Its `needed_bytes`
+-- is the size of the destination's first job that exceeded a payload limit, or 0.
 WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', '100ms', true), set_config('synchronous_commit', 'off', true)
 ),
@@ -156,30 +157,38 @@ candidate AS MATERIALIZED (
      WHERE c.bytes IS NOT NULL
 ),
 ranked AS (
-    SELECT c.id,
-           c.allowed
-           AND c.rank <= c.free
-           -- Limit payload bytes both per destination and in total, so that one destination cannot use another's share.
-           AND sum(c.bytes) FILTER (WHERE c.allowed AND c.rank <= c.free)
-                   OVER (PARTITION BY c.destination ORDER BY c.ordinal, c.run_at, c.id) <= c.max_bytes
-           AND sum(c.bytes) FILTER (WHERE c.allowed AND c.rank <= c.free)
-                   OVER (ORDER BY c.ordinal, c.run_at, c.id) <= %(payload_bytes)s::bigint AS fits
-      FROM (SELECT a.*, count(*) FILTER (WHERE a.allowed)
-                            OVER (PARTITION BY a.destination ORDER BY a.ordinal, a.run_at, a.id) AS rank
-              FROM (SELECT u.*, NOT u.retry OR row_number() OVER (PARTITION BY u.destination, u.retry
-                                ORDER BY u.ordinal, u.run_at, u.id) <= u.retries_free AS allowed
-                      FROM candidate u
-                   ) a
-           ) c
+    -- A job that exceeds its destination's limit does not count toward the total, where it would use another's share.
+    SELECT s.id, s.destination, s.ordinal, s.run_at, s.bytes,
+           s.fits_share
+           AND sum(s.bytes) FILTER (WHERE s.fits_share)
+                   OVER (ORDER BY s.ordinal, s.run_at, s.id) <= %(payload_bytes)s::bigint AS fits
+      FROM (SELECT c.*, sum(c.bytes) OVER (PARTITION BY c.destination ORDER BY c.ordinal, c.run_at, c.id)
+                            <= c.max_bytes AS fits_share
+              FROM (SELECT a.*, row_number() OVER (PARTITION BY a.destination
+                                                   ORDER BY a.ordinal, a.run_at, a.id) AS rank
+                      FROM (SELECT u.*, NOT u.retry OR row_number() OVER (PARTITION BY u.destination, u.retry
+                                        ORDER BY u.ordinal, u.run_at, u.id) <= u.retries_free AS allowed
+                              FROM candidate u
+                           ) a
+                     WHERE a.allowed
+                   ) c
+             WHERE c.rank <= c.free
+           ) s
 ),
 picked AS MATERIALIZED (
-    SELECT CASE WHEN count(*) <= min(c.free)
-                 AND count(*) FILTER (WHERE c.retry) <= min(c.retries_free)
-                 AND sum(c.bytes) <= least(min(c.max_bytes), %(payload_bytes)s::bigint)
-                THEN array_agg(c.id)
-                ELSE ARRAY(SELECT r.id FROM ranked r WHERE r.fits)
-           END AS ids
-      FROM candidate c
+    SELECT CASE WHEN c.all_fit THEN c.ids ELSE ARRAY(SELECT r.id FROM ranked r WHERE r.fits) END AS ids,
+           -- Maps each destination to the size of its first job that did not fit. jsonb keeps a key's last value.
+           CASE WHEN NOT c.all_fit
+                THEN (SELECT jsonb_object_agg(r.destination, r.bytes ORDER BY r.ordinal DESC, r.run_at DESC, r.id DESC)
+                        FROM ranked r
+                       WHERE NOT r.fits)
+           END AS needed_bytes
+      FROM (SELECT array_agg(c.id) AS ids,
+                   count(*) <= min(c.free)
+                   AND count(*) FILTER (WHERE c.retry) <= min(c.retries_free)
+                   AND sum(c.bytes) <= least(min(c.max_bytes), %(payload_bytes)s::bigint) AS all_fit
+              FROM candidate c
+           ) c
 ),
 batch AS MATERIALIZED (
     SELECT p.ids AS start_ids,
@@ -245,10 +254,11 @@ inherited AS (
 )
 SELECT s.*, NULL::text AS range_destination, NULL::smallint AS range_priority, NULL::boolean AS retries,
        NULL::integer AS scanned, NULL::timestamptz AS last_run_at, NULL::bigint AS last_id,
-       NULL::text AS synchronous_commit
+       NULL::integer AS needed_bytes, NULL::text AS synchronous_commit
   FROM started s
  UNION ALL
 SELECT no_job.*, r.destination, r.priority, r.retries, seen.scanned, seen.last_run_at, seen.last_id,
+       coalesce(((SELECT p.needed_bytes FROM picked p) -> r.destination)::integer, 0),
        (SELECT d.setting FROM durable d)
   FROM range r
   JOIN (SELECT d.ordinal, count(*)::integer AS scanned, max(d.run_at) AS last_run_at,

@@ -233,6 +233,14 @@ class RangeSearch:
         self._continue_after, self._width = unfinished, min(MAX_BATCH_SIZE, 2 * max(self._width, capacity.jobs))
         return True
 
+    def repeat(self) -> None:
+        """Replaces `record` if the first job exceeded the payload limit, so that the next claim finds that job again.
+
+        Otherwise, the job's range would lose its turn, and smaller jobs in other ranges could starve the job.
+        """
+        self._turn -= 1
+        self._first_due = self._starts | self._first_due
+
     def on_polled(self, due: FirstDue, now_s: float) -> None:
         """Makes the next scan of a range start at or before the first due row that a poll found."""
         key = _RangeKey(due.priority, due.retries)

@@ -148,7 +148,11 @@ def _parse_claim(rows: Sequence[Row], locked_by: str, sent_s: float, database_na
     for row in rows:
         if row.id is None:
             last = Cursor(row.last_run_at, row.last_id)
-            scanned.append(ScannedRange(row.range_destination, row.range_priority, row.scanned, last, row.retries))
+            scanned.append(
+                ScannedRange(
+                    row.range_destination, row.range_priority, row.scanned, last, row.retries, row.needed_bytes
+                )
+            )
         else:
             jobs.append(job_from_row(row, locked_by, sent_s, database_name))
     return ClaimResult(jobs, scanned)

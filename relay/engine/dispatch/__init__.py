@@ -7,7 +7,7 @@ again, and the attempt is not counted.
 |---------------------|-------------------------------------------------------------------------|
 | dispatcher.py       | Runs the delivery tasks, and reports how many more jobs may be claimed  |
 | queue.py            | One destination's waiting jobs and flow control                         |
-| budgets.py          | The limits that all destinations share: connections and payload memory  |
+| slots.py            | Reserves connection slots, which all destinations share                 |
 | failure_detector.py | Collects a destination's deliveries and failures for the next heartbeat |
 | outage_log.py       | Logs when a destination starts failing and when it recovers             |
 """

@@ -7,8 +7,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from relay.engine.lease_owner import LeaseOwner
+from relay.engine.settle.store import SettleStore
 from relay.model.claim import ClaimRange
-from tests.support.engine.jobs import Jobs, claim_ids, ranges
+from tests.support.engine.jobs import Jobs, claim_ids, done, ranges
 from tests.support.engine.store import Store
 
 DESTINATIONS = ("a", "b", "c")
@@ -90,6 +92,35 @@ async def test_job_over_the_byte_limit_is_not_claimed(store: Store, jobs: Jobs) 
     claimed = await store.claim(ranges(), payload_bytes=1000)
     assert sorted(job.id for job in claimed.jobs) == small
     assert await jobs.statuses(large) == ["pending"]
+
+
+async def test_claim_reports_the_size_of_each_destinations_first_job_that_did_not_fit(store: Store, jobs: Jobs) -> None:
+    for size in (10, 3_000, 2_000, 4_000):
+        await jobs.add(body=b"x" * size, content_type="text/plain")
+    await jobs.add(destination="b")
+    claimed = await store.claim([ClaimRange(name, 1, 8, 8, payload_bytes=1_000) for name in "ab"], payload_bytes=2_000)
+    assert {each.destination: each.needed_bytes for each in claimed.scanned} == {"a": 3_000, "b": 0}
+
+
+async def test_jobs_over_one_destinations_limit_do_not_use_another_destinations_share(store: Store, jobs: Jobs) -> None:
+    await jobs.add_many(8, payload=f'"{"x" * 900}"')
+    small = await jobs.add(destination="b")
+    claimed = await store.claim([ClaimRange(name, 1, 8, 8, payload_bytes=1_000) for name in "ab"], payload_bytes=2_000)
+    assert [job.id for job in claimed.jobs if job.destination == "b"] == [small]
+
+
+async def test_settle_chains_the_smallest_jobs_within_each_destinations_limit(store: Store, jobs: Jobs) -> None:
+    lanes = [("a", "x", 900), ("a", "y", 600), ("a", "z", 300), ("b", "x", 900)]
+    following = []
+    for name, entity, size in lanes:
+        await jobs.add(entity, name)
+        following.append(await jobs.add(entity, name, body=b"x" * size, content_type="text/plain"))
+    running = (await store.claim([*ranges("a"), *ranges("b")], payload_bytes=1_000)).jobs
+    owner = LeaseOwner(store.database, "first", 60.0, "", lambda _locked_by: None)
+    limited = SettleStore(owner, chain_limits=lambda names: dict.fromkeys(names, 1_000))
+    settled = await limited.settle([done(job, chain=True) for job in running])
+    assert await jobs.statuses(*following) == ["pending", "running", "running", "running"]
+    assert settled.due == ["a"]
 
 
 async def test_toasted_payload_within_the_byte_limit_is_claimed(store: Store, jobs: Jobs) -> None:

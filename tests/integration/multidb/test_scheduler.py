@@ -6,12 +6,13 @@ import random
 import time
 from dataclasses import replace
 
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
 from relay.engine.dispatch.dispatcher import JobSource
 from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.fleet.state import build_state
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.engine.flow.fair_slots import FairSlots
+from relay.engine.flow.payload_budget import PayloadBudget
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredHold
@@ -125,9 +126,24 @@ async def test_concurrent_claims_keep_one_batch_beyond_capacity_and_release_the_
 
 async def test_jobs_beyond_the_payload_budget_are_released():
     async with scheduling(payload_bytes=1_000) as it:
-        it.a.accept(jobs("a", 1, body=b"x" * 1_001))
-        it.b.accept(jobs("b", 1))
+        it.a.accept(jobs("a", 1, body=b"x" * 900_000))
+        it.b.accept(jobs("b", 1, body=b"x" * 900_000))
         assert it.settled == [("b", 1, "pending")]
+
+
+async def test_small_jobs_are_kept_when_the_payload_budget_is_exceeded():
+    async with scheduling(payload_bytes=1_000) as it:
+        it.a.accept(jobs("a", 1, body=b"x" * 900_000))
+        it.b.accept(jobs("b", 1))
+        assert it.settled == []
+
+
+async def test_database_keeps_its_turn_until_its_next_job_fits_in_memory():
+    async with scheduling() as it:
+        for port, needed_bytes in ((it.a, 0), (it.b, 900_000)):
+            port.capacity("shop")
+            port.report_backlog("shop", has_more=True, has_retries=False, limit="payload", needed_bytes=needed_bytes)
+        assert [port.capacity("shop").jobs > 0 for port in (it.a, it.b)] == [False, True]
 
 
 async def test_next_database_is_woken_if_the_first_waiting_database_does_not_claim():

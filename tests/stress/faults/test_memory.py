@@ -22,6 +22,11 @@ INSERT_15_EACH = """
 INSERT INTO outbox.job (topic, destination, payload)
 SELECT 't', name, (SELECT to_json(repeat('x', %s))) FROM unnest(%s::text[]) AS name, generate_series(1, 15)
 """
+INSERT_PER_ENTITY = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload)
+SELECT 't', name, %s::text || n, (SELECT to_json(repeat('x', %s)))
+  FROM unnest(%s::text[]) AS name, generate_series(1, %s) AS n
+"""
 ALL_DONE = "SELECT bool_and(status = 'done') FROM outbox.job"
 # On a busy machine a request may miss its deadline, which is recorded and counts as an attempt.
 RELEASED_UNCHARGED = """
@@ -35,6 +40,13 @@ def memory(replica: Replica) -> tuple[int, int]:
     """Return the replica's virtual size (which RLIMIT_AS limits) and resident size, in bytes."""
     size, resident, *_ = map(int, Path(f"/proc/{replica.process.pid}/statm").read_text().split())
     return size * resource.getpagesize(), resident * resource.getpagesize()
+
+
+def memory_limit(limit_mib: int) -> str:
+    """Returns a shell prefix that fakes a cgroup memory limit in a private mount. No real cgroup is changed."""
+    limit = f"mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && echo {limit_mib * MIB}"
+    files = "tee memory.max > memory/memory.limit_in_bytes && cd - > /dev/null"
+    return f"exec unshare --mount sh -c '{limit} | {files} && exec \"$@\"' sh"
 
 
 async def kill_at_the_limit(replica: Replica) -> None:
@@ -80,16 +92,30 @@ async def test_large_payloads_for_20_destinations_use_at_most_the_budget_plus_10
 async def test_the_default_budget_fits_a_container_of_128_mib(installation: Installation, jobs: Jobs, report) -> None:
     jobs.receiver.answer = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
-    # A private mount fakes the cgroup limit for the replica only. No real cgroup is changed.
-    limit = f"mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && echo {128 * MIB}"
-    files = "tee memory.max > memory/memory.limit_in_bytes && cd - > /dev/null"
-    shell = f"exec unshare --mount sh -c '{limit} | {files} && exec \"$@\"' sh"
-    replica = await installation.spawn(shell=shell)
+    replica = await installation.spawn(shell=memory_limit(128))
     await jobs.all_done(replica)
     report(f"the peak was {replica.peak_mib():.0f} MiB")
     assert replica.peak_mib() < 128
     assert replica.logged("replica_started", payload_budget_bytes=28 * MIB)
     assert not replica.logged("memory_limit_low")
+
+
+@pytest.mark.parametrize(("destinations", "entities"), [(4, 48), (200, 1)])
+async def test_large_jobs_behind_small_ones_fit_a_container_of_128_mib(
+    installation: Installation, jobs: Jobs, report, destinations, entities
+) -> None:
+    names = [f"shop-{number}" for number in range(destinations)]
+    async with listening(Counter(delay_s=1.0).take) as port:
+        each = {"url": f"http://127.0.0.1:{port}/", "deadline_s": 60}
+        replica_settings = {"lease_s": 120, "drain_s": 70, "termination_grace_s": 90}
+        installation.configure(dict.fromkeys(names, each), replica=replica_settings)
+        # The first jobs ramp up each destination's slots, so that all entities reach their large job together.
+        for prefix, payload_bytes in [("other", 10)] * 3 + [("order", 10), ("order", MIB - 2)]:
+            await jobs.connection.execute(INSERT_PER_ENTITY, [prefix, payload_bytes, names, entities])
+        replica = await installation.spawn(shell=memory_limit(128))
+        await eventually(lambda: value(jobs.connection, ALL_DONE), "all jobs to be done", within_s=120, every_s=0.2)
+    report(f"the peak was {replica.peak_mib():.0f} MiB")
+    assert replica.peak_mib() < 128
 
 
 async def test_claim_that_runs_out_of_memory_does_not_consume_an_attempt(

@@ -8,7 +8,7 @@ from relay.config.sections import ReplicaSection
 from relay.engine.claim.idle_flag import IdleFlag, NotifyLocks
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.policy import ClaimPolicy
-from relay.model.claim import Capacity, ClaimRange, LimitKind
+from relay.model.claim import Capacity, ClaimRange
 from relay.model.delivery import Job
 from relay.model.destination import Destination
 from relay.model.served import ServedDestinations
@@ -44,13 +44,10 @@ class SlotClaimer:
     def will_wake(self, _name: str) -> bool:
         return False
 
-    def bytes_in_use(self, _name: str) -> int:
-        return 0
+    def claim_limits(self, names: Sequence[str]) -> list[int]:
+        return [1 << 30] * len(names)
 
-    def bytes_available(self) -> int:
-        return 1 << 30
-
-    def report_backlog(self, name: str, *, has_more: bool, has_retries: bool, limit: LimitKind | None) -> None:
+    def report_backlog(self, name: str, **_backlog) -> None:
         pass
 
     async def fill(self, free: int) -> None:

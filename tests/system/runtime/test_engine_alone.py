@@ -18,7 +18,8 @@ from relay.config.sections import ReplicaSection, RetentionSection
 from relay.database.connection.pool import Database
 from relay.engine.claim.idle_flag import NotifyLocks
 from relay.engine.configured_group import ConfiguredGroup
-from relay.engine.dispatch.budgets import PayloadBudget, SharedSlots
+from relay.engine.dispatch.slots import SharedSlots
+from relay.engine.flow.payload_budget import PayloadBudget
 from relay.engine.dispatch.dispatcher import Dispatcher
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.engine import EngineContext, Engine

@@ -85,9 +85,12 @@ def test_endpoints_and_additional_databases_lower_the_payload_budget() -> None:
     assert plan_payload_budget(None, memory_bytes=256 * MIB, databases=50).size == (156 - 50) * MIB
 
 
-def test_lowered_payload_budget_warns_if_it_is_too_small_for_the_number_of_destinations(tmp_path: Path) -> None:
-    assert planned(loaded(tmp_path, HTTP, 28), 128).warning is None
-    assert "each of the 29 destinations can hold one job" in (planned(loaded(tmp_path, HTTP, 29), 128).warning or "")
+@pytest.mark.parametrize(
+    ("setting_mib", "memory_mib", "ceiling_mib"), [(None, 128, 28), (None, 1_000, 900), (1, 256, 156), (64, 128, 64)]
+)
+def test_ceiling_is_the_memory_that_is_left_for_payloads(setting_mib, memory_mib, ceiling_mib) -> None:
+    plan = plan_payload_budget(setting_mib and setting_mib * MIB, memory_bytes=memory_mib * MIB)
+    assert plan.ceiling == ceiling_mib * MIB
 
 
 def test_setting_the_budget_explicitly_to_its_default_needs_a_restart(tmp_path: Path) -> None:

@@ -125,7 +125,7 @@ class Fleet:
         self.waits_s = list[float]()
         self._events = list[tuple[float, int, Callable[[], object]]]()
         self._serials = itertools.count()
-        self.replicas = [Replica(destinations, budget_bytes=256 * MIB, seed=seed) for seed in range(replicas)]
+        self.replicas = [Replica(destinations, limit_bytes=128 * MIB, seed=seed) for seed in range(replicas)]
         self._peers = [Peer(str(each.seed), has_seen_us=True, rate_totals={}) for each in self.replicas]
         for each in self.replicas:
             each.start(self)

@@ -22,9 +22,9 @@ LATE = Cursor(NOW - timedelta(minutes=1), 3)
 LIMITED = replace(SHOP, max_in_flight_total=2)
 
 
-def jobs(number: int, size: int = 2) -> list[Job]:
-    """Returns first attempts for `shop`, each with a payload of `size` bytes."""
-    return [Job(n, "shop", "t", None, f"key-{n}", "x/y", bytes(size), {}, attempts=1, claims=1) for n in range(number)]
+def jobs(number: int) -> list[Job]:
+    """Returns first attempts for `shop`."""
+    return [Job(n, "shop", "t", None, f"key-{n}", "x/y", b"{}", {}, attempts=1, claims=1) for n in range(number)]
 
 
 def names(claim: BatchClaim) -> list[str]:
@@ -45,14 +45,14 @@ class Replica(PolicyHarness):
         [claim] = self.policy.due_claims()
         return claim
 
-    def answer(self, claim, found: int = 0, *, rows: int | None = None, size: int = 2, left=None) -> None:
+    def answer(self, claim, found: int = 0, *, rows: int | None = None, needed_bytes: int = 0, left=None) -> None:
         """Completes a claim that started `found` jobs for `shop` and scanned `rows` rows (by default, `found`)."""
         rows = found if rows is None else rows
         if isinstance(claim, FastClaim):
-            self.policy.on_fast_claim(claim, jobs(found, size), has_more=rows > found)
+            self.policy.on_fast_claim(claim, jobs(found), has_more=rows > found)
         else:
-            scanned = [ScannedRange("shop", 1, rows, Cursor(NOW, 7))] if rows else []
-            self.policy.on_batch_claim(claim, ClaimResult(jobs(found, size), scanned, left or {}))
+            scanned = [ScannedRange("shop", 1, rows, Cursor(NOW, 7), needed_bytes=needed_bytes)] if rows else []
+            self.policy.on_batch_claim(claim, ClaimResult(jobs(found), scanned, left or {}))
 
     def claim(self, found: int = 0, *, took_s: float = 0.0, **result) -> FastClaim | BatchClaim:
         """Wakes `shop`, then completes and returns the resulting claim."""
@@ -301,27 +301,33 @@ def test_new_max_in_flight_total_applies_to_the_next_claim() -> None:
 # How many jobs to claim
 
 
-def test_claim_splits_half_of_the_payload_budget_equally_among_destinations() -> None:
-    claim = Replica([SHOP, MAIL], budget_bytes=8 * MIB).plan()
+def test_claim_uses_the_dispatchers_payload_limits() -> None:
+    claim = Replica([SHOP, MAIL], limit_bytes=4 * MIB).plan()
     assert (claim.payload_shares, claim.payload_bytes) == ({"shop": 2 * MIB, "mail": 2 * MIB}, 4 * MIB)
 
 
 def test_claim_that_exhausts_its_payload_share_reports_the_payload_limit() -> None:
-    replica = Replica(budget_bytes=4 * MIB)
-    replica.claim(found=2, rows=3, size=900_000)
-    assert (replica.more, replica.limits) == ({"shop": True}, {"shop": "payload"})
+    replica = Replica(limit_bytes=2 * MIB)
+    replica.claim(found=2, rows=3, needed_bytes=900_000)
+    assert (replica.more, replica.limits, replica.needed) == ({"shop": True}, {"shop": "payload"}, {"shop": 900_000})
 
 
-def test_payload_limit_is_not_reported_if_the_claim_starts_all_due_jobs() -> None:
-    replica = Replica(budget_bytes=2 * MIB)
-    replica.claim(found=2)
-    assert (replica.more, replica.limits) == ({"shop": False}, {"shop": None})
+def test_destination_gets_no_claim_until_its_next_job_fits() -> None:
+    replica = Replica(limit_bytes=1_000)
+    replica.claim(rows=1, needed_bytes=900_000)
+    replica.policy.wake("shop")
+    assert list(replica.policy.due_claims()) == []
+    replica.limit_bytes = 900_000
+    replica.policy.wake("shop")
+    assert names(replica.plan()) == ["shop"]
 
 
-def test_destination_that_exhausts_the_payload_budget_does_not_block_others() -> None:
-    replica = Replica([SHOP, MAIL], budget_bytes=4 * MIB, held={"shop": 4 * MIB})
-    assert replica.plan().payload_shares == {"mail": MIB}
-    assert replica.limits == {"shop": "payload"}
+def test_claim_scans_the_same_ranges_again_if_its_first_job_did_not_fit() -> None:
+    replica = Replica(unremovable_rows=1_000)
+    for _ in range(9):
+        replica.scout(before=LATE)
+        too_large = replica.claim(rows=8, needed_bytes=MIB)
+        assert replica.claim(found=8).ranges == too_large.ranges
 
 
 def test_first_claim_for_an_idle_destination_is_a_fast_claim() -> None:

@@ -3,8 +3,8 @@
 import asyncio
 import time
 
-from relay.engine.dispatch.budgets import SharedSlots
 from relay.engine.dispatch.queue import DestinationQueue
+from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.flow.fair_slots import MASS_FAILURE_THRESHOLD, SLOTS_PER_ROUND, FairSlots
 from relay.model.destination import Destination
 

@@ -154,14 +154,25 @@ async def test_locked_lane_does_not_prevent_claiming_a_later_unordered_job(claim
 
 
 async def test_claim_stops_at_the_payload_budget(store: Store, connection: Connection) -> None:
-    claim_loop = ClaimLoop(store, budget_bytes=4 * MIB)
+    claim_loop = ClaimLoop(store, limit_bytes=2 * MIB)
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, body, content_type)"
         " SELECT 't', 'shop', decode(repeat('00', 900000), 'hex'), 'x/y' FROM generate_series(1, 4)"
     )
-    # A single destination gets half of the budget. The other half is reserved for copies of the query result.
     assert [each.id for each in await claim_loop.claim()] == [1, 2]
-    assert claim_loop.limits["shop"] == "payload"
+    assert (claim_loop.limits["shop"], claim_loop.needed["shop"]) == ("payload", 900_000)
+
+
+async def test_jobs_behind_their_entitys_running_job_do_not_report_the_payload_limit(
+    store: Store, connection: Connection
+) -> None:
+    claim_loop = ClaimLoop(store, limit_bytes=1_000)
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, destination, entity_key, payload)"
+        " SELECT 't', 'shop', 'e', '1' FROM generate_series(1, 4)"
+    )
+    assert len(await claim_loop.claim()) == 1
+    assert claim_loop.limits["shop"] is None
 
 
 @pytest.mark.usefixtures("locked_lane")

@@ -1,8 +1,8 @@
-"""The two budgets that all destinations share: connections, and memory for payloads."""
+"""Reserves and releases the slots of the connection budget, which all destinations share."""
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.flow.fair_slots import RECENT_S, FairSlots
@@ -119,37 +119,3 @@ class SharedSlots:
     def _on_timer(self) -> None:
         self._timer = None
         self._admit(time.monotonic())
-
-
-# The free payload budget is split into at most this many parts, so that claims stuck on unresponsive databases cannot
-# shrink the other claims to nothing.
-_MAX_PARTS = 16
-
-
-class PayloadBudget:
-    """Limits the total payload size of the waiting and in-flight jobs to `size` bytes.
-
-    A claim reserves no bytes before it returns, so an unresponsive database uses none of the budget. Concurrent claims
-    on several databases can therefore exceed `size`, in which case the dispatcher releases the excess jobs.
-    """
-
-    def __init__(self, size: int) -> None:
-        self.size = size
-        self._running_claims = 0
-        self.in_use = 0
-
-    def available(self) -> int:
-        """Returns how many bytes one claim may fetch: the free budget, divided equally among the running claims."""
-        return (self.size - self.in_use) // min(max(1, self._running_claims), _MAX_PARTS)
-
-    def track_claims(self, claim: Callable[[], Awaitable[float]]) -> Callable[[], Awaitable[float]]:
-        """Wraps a database's claim function so that `available` can count the running claims."""
-
-        async def step() -> float:
-            self._running_claims += 1
-            try:
-                return await claim()
-            finally:
-                self._running_claims -= 1
-
-        return step
