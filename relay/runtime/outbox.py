@@ -75,7 +75,14 @@ _DONE_WAIT_FRACTION, _DONE_WAIT_S = 0.75, 3.75
 
 def outbox_pool(process: Process, section: DatabaseSection) -> Database:
     """Returns the pool that an outbox needs. It connects when its context is entered."""
-    return create_pool(section, process.connection_name, on_warning=process.report_lost_event, prefer_single=True)
+    # The loops retry a failed statement and log the outage, so claims need not pay for a check of the connection.
+    return create_pool(
+        section,
+        process.connection_name,
+        on_warning=process.report_lost_event,
+        prefer_single=True,
+        check_last_used=False,
+    )
 
 
 class Outbox:

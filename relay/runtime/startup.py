@@ -76,6 +76,7 @@ def create_pool(
     pool_size: int | None = None,
     stay_connected: bool = True,
     prefer_single: bool = False,
+    check_last_used: bool = True,
 ) -> Database:
     """Returns a pool that connects when its context is entered, or on first use if `stay_connected` is false."""
     return Database(
@@ -84,6 +85,7 @@ def create_pool(
         pool_size=pool_size or database.pool_size,
         stay_connected=stay_connected,
         prefer_single=prefer_single,
+        check_last_used=check_last_used,
         warm_up_s=_WARM_UP_S if database.sleeps or (prefer_single and database.name) else 0.0,
         prepared_statements=database.uses_prepared_statements,
         connect_timeout_s=database.connect_timeout_s,

@@ -50,6 +50,9 @@ class LifoCache:
     slow on first use and a second connection would have to plan it again. If `warm_up_s` is set, the timeout also grows
     while most callers hold their connection for long. That indicates that the replica or the server is short of CPU,
     and opening a second connection to every database would add to the load.
+
+    An idle connection that the server has closed is replaced before a caller gets it. If `check_last_used` is false,
+    the most recently used connection is exempt, so one statement fails after a restart.
     """
 
     def __init__(
@@ -60,11 +63,13 @@ class LifoCache:
         max_age_s: float = math.inf,
         prefer_single: bool = False,
         warm_up_s: float = 0.0,
+        check_last_used: bool = True,
     ) -> None:
         self._pool = pool
         self._idle_s = idle_s
         self._max_age_s = max_age_s
         self._prefer_single = prefer_single
+        self._check_last_used = check_last_used
         self._has_warm_up = warm_up_s > 0
         self._warm_at_s = time.monotonic() + warm_up_s
         self._cached: list[Connection] = []
@@ -175,16 +180,19 @@ class LifoCache:
         self._trim_task = None
 
     async def _take_usable(self) -> Connection:
-        if time.monotonic() - self._checked_s > self._max_age_s / _AGE_CHECKS_PER_LIFETIME:
-            self._checked_s = time.monotonic()
+        began_s = time.monotonic()
+        if began_s - self._checked_s > self._max_age_s / _AGE_CHECKS_PER_LIFETIME:
+            self._checked_s = began_s
             for _ in range(self.stats()["pool_available"]):
                 await self._return_to_pool(await self._take())
         while True:
             connection = await self._take()
-            # An idle connection may have died in an earlier outage, so check that it is still open. The most recently
-            # used connection needs no check.
-            is_open = connection is self._last_released or connection.is_direct is None or _is_open(connection)
-            if is_open and connection.opened_s >= self._recycled_s:
+            # A connection that was opened during this call is not checked. Otherwise, a server that closes every new
+            # connection would keep this loop running forever.
+            is_exempt = connection.opened_s >= began_s or (
+                connection is self._last_released and not self._check_last_used
+            )
+            if (is_exempt or _is_open(connection)) and connection.opened_s >= self._recycled_s:
                 return connection
             await connection.close()
             await self._return_to_pool(connection)

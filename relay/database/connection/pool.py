@@ -90,7 +90,7 @@ class Database:
 
     Connections that have not been needed for `idle_s` are closed one by one. If `stay_connected` is true, the last one
     stays open. If `prefer_single` is true, statements share one connection while the load is low. See `LifoCache` for
-    details and for `warm_up_s`.
+    details, and for `warm_up_s` and `check_last_used`.
     """
 
     def __init__(
@@ -102,6 +102,7 @@ class Database:
         stay_connected: bool = True,
         prefer_single: bool = False,
         warm_up_s: float = 0.0,
+        check_last_used: bool = True,
         idle_s: float = 15.0,
         prepared_statements: bool = True,
         connect_timeout_s: float = 5.0,
@@ -142,7 +143,12 @@ class Database:
             },
         )
         self._cache = LifoCache(
-            self._pool, idle_s=idle_s, max_age_s=connection_max_age_s, prefer_single=prefer_single, warm_up_s=warm_up_s
+            self._pool,
+            idle_s=idle_s,
+            max_age_s=connection_max_age_s,
+            prefer_single=prefer_single,
+            warm_up_s=warm_up_s,
+            check_last_used=check_last_used,
         )
 
     async def __aenter__(self) -> Self:

@@ -12,7 +12,7 @@ from tests.integration.cli.jobs import Insert
 from tests.integration.cli.races import blocks_another
 from tests.integration.cli.running import SECRETS, Relay
 from tests.support.command import RunningCommand, start_relay
-from tests.support.queries import Connection, rows
+from tests.support.queries import Connection, rows, until
 from tests.support.waiting import eventually
 
 Start = Callable[..., Awaitable[RunningCommand]]
@@ -26,6 +26,9 @@ WAITING = "INSERT INTO outbox.job (destination, topic, payload) SELECT 'billing'
 UNROUTED = "INSERT INTO outbox.job (topic, payload) SELECT 'a', '{}' FROM generate_series(1, %s)"
 SUBSCRIBED = "INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}')"
 CHANGED = "SELECT count(*) FROM outbox.operation WHERE job_id IS NOT NULL"
+TERMINATE_BLOCKED = (
+    "SELECT count(pg_terminate_backend(pid)) FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted"
+)
 
 
 @pytest.fixture
@@ -101,9 +104,10 @@ async def test_redrive_reports_its_progress_when_the_database_connection_is_lost
     await connection.execute(DEAD_LETTERS.encode(), (JOBS,))
     started = await start("dead", "redrive", "--all", "--yes", "--rate", "20")
     await eventually(lambda: changed(connection))
-    await connection.execute(
-        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'relay admin'"
-    )
+    # Interrupt a statement, because the command would replace a connection that is lost between two batches.
+    async with connection.transaction():
+        await connection.execute("LOCK TABLE outbox.job")
+        await until(connection, TERMINATE_BLOCKED)
     code, out, err = await started.ended()
     so_far = await changed(connection)
     assert (code, out) == (3, f"{JOBS} matched: {so_far} redriven (billing {so_far})\n")

@@ -45,8 +45,28 @@ async def test_idle_connections_count_as_available(database: str) -> None:
             assert pool.pool_stats()["pool_available"] == SIZE - 1
 
 
-async def test_only_one_statement_fails_after_all_sessions_are_terminated(database: str, jobs: Jobs) -> None:
-    async with Database(database, name="lent", pool_size=SIZE) as pool:
+@pytest.mark.parametrize("stay_connected", [True, False])
+async def test_no_statement_fails_after_all_sessions_are_terminated(
+    database: str, jobs: Jobs, *, stay_connected: bool
+) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, stay_connected=stay_connected) as pool:
+        ended = await all_sessions(pool)
+        await jobs.value(TERMINATE)
+        assert not ended & await all_sessions(pool)
+
+
+async def test_connection_that_was_terminated_before_its_first_use_is_replaced(database: str, jobs: Jobs) -> None:
+    async with Database(database, name="lent") as pool:
+        await pool.wait_until_connected(30)
+        ended = await jobs.value(SESSIONS)
+        await jobs.value(TERMINATE)
+        assert await one_session(pool) not in ended
+
+
+async def test_exactly_one_statement_fails_if_the_last_used_connection_is_not_checked(
+    database: str, jobs: Jobs
+) -> None:
+    async with Database(database, name="lent", pool_size=SIZE, check_last_used=False) as pool:
         ended = await all_sessions(pool)
         await jobs.value(TERMINATE)
         with pytest.raises(UNAVAILABLE_ERRORS):

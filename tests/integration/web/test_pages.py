@@ -1,5 +1,6 @@
 """The pages of the dashboard."""
 
+import asyncio
 import os
 import re
 import signal
@@ -10,7 +11,7 @@ import pytest
 from relay.model.destination import Destination
 from relay.web.admin.guard import FORM_TOKEN
 from tests.support.engine.fleets import add_mismatched_replicas
-from tests.support.queries import Connection, one
+from tests.support.queries import Connection, one, until
 from tests.support.receiver import Receiver, status
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, site
 from tests.support.web.seed import Seeded, record_traffic
@@ -256,13 +257,8 @@ async def test_error_page_has_the_status_code_and_an_explanation(
     assert '<p role="alert">' in answer.text
 
 
-@pytest.mark.parametrize("failure", ["terminated", "frozen"])
-async def test_unreachable_database_returns_503_without_a_crash(
-    database: str,
-    connection: Connection,
-    caplog: pytest.LogCaptureFixture,
-    monkeypatch: pytest.MonkeyPatch,
-    failure: str,
+async def test_frozen_database_returns_503_without_a_crash(
+    database: str, connection: Connection, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with site(database) as found, found.api_client(TOKENS["viewer"]) as program:
         assert (await program.get("/admin/api/v1/operations")).status_code == 200
@@ -273,13 +269,30 @@ async def test_unreachable_database_returns_503_without_a_crash(
         servers = [row[0] for row in await cursor.fetchall()]
         try:
             for pid in servers:
-                os.kill(pid, signal.SIGTERM if failure == "terminated" else signal.SIGSTOP)
+                os.kill(pid, signal.SIGSTOP)
             answer = await program.get("/admin/api/v1/operations", timeout=40)
         finally:
-            for pid in servers if failure == "frozen" else ():
+            for pid in servers:
                 os.kill(pid, signal.SIGCONT)
     assert answer.status_code == 503
     assert answer.json()["error"].startswith("the database cannot be used: ")
+    assert "page_crashed" not in caplog.text
+
+
+async def test_session_terminated_during_a_request_returns_503_without_a_crash(
+    database: str, connection: Connection, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with site(database) as found, found.api_client(TOKENS["viewer"]) as program, connection.transaction():
+        await connection.execute("LOCK TABLE outbox.operation")
+        request = asyncio.create_task(program.get("/admin/api/v1/operations"))
+        await until(
+            connection,
+            "SELECT count(pg_terminate_backend(pid)) FROM pg_locks"
+            " WHERE relation = 'outbox.operation'::regclass AND NOT granted",
+        )
+        answer = await request
+    assert answer.status_code == 503
+    assert answer.json()["error"].startswith("the database cannot be used: terminating connection")
     assert "page_crashed" not in caplog.text
 
 
