@@ -1,5 +1,6 @@
 """A private PostgreSQL cluster that tests can configure, crash and promote."""
 
+import os
 import signal
 from collections.abc import Mapping
 from pathlib import Path
@@ -8,7 +9,7 @@ import psycopg
 from psycopg import sql
 
 from relay.local import postgres
-from relay.local.sandbox import Sandbox
+from relay.local.sandbox import Sandbox, log_tail
 from tests.support.ports import free_port
 
 
@@ -63,3 +64,15 @@ class Postgres(postgres.Postgres):
         """Restarts the server on the same address."""
         self.stop()
         self.start()
+
+    def run_tool(self, program: str, *arguments: str) -> None:
+        """Runs a PostgreSQL program, such as pg_upgrade, for this cluster. Asserts that it succeeds."""
+        log = self._sandbox.path / f"{program}.log"
+        variables = {"PGDATA": str(self.data_dir), "PGHOST": str(self.data_dir), "PGPORT": str(self.port)}
+        variables |= {"PGUSER": "postgres", "LC_ALL": "C", "PATH": os.environ["PATH"]}
+        # pg_upgrade needs a working directory that the server's user can write to.
+        argv = ["sh", "-c", 'cd "$PGDATA" && exec "$0" "$@"', str(self.binaries / program), *arguments]
+        child = self._sandbox.start(argv, log=log, env=variables, as_nobody=True)
+        code = child.wait()
+        self._sandbox.untrack(child)
+        assert code == 0, log_tail(log)
