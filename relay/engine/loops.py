@@ -22,6 +22,7 @@ from relay.http.resources.exhaustion import as_exhaustion_error
 from relay.model.loop import LoopName
 from relay.rules.backoff import next_backoff_s
 from relay.telemetry import event, exhaustion
+from relay.text.database_advice import with_advice
 
 _BUG_PAUSE_S = _SHORTAGE_PAUSE_S = 1.0
 _MAX_BACKOFF_S = 5.0
@@ -151,7 +152,7 @@ class Loop:
                 event(logging.ERROR, "login_refused", loop=self.name, why=message, advice=advice)
         elif isinstance(error, UNAVAILABLE_ERRORS):
             if self._set_database_error("database_away"):
-                event(logging.WARNING, "database_away", loop=self.name, why=message)
+                event(logging.WARNING, "database_away", loop=self.name, why=with_advice(message))
         elif isinstance(error, SCHEMA_ERRORS):
             if self._set_database_error("schema_missing"):
                 advice = "run `relay check --schema`, then `relay migrate`"

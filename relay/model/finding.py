@@ -36,6 +36,7 @@ _Critical = Literal[
 ]
 _Warning = Literal[
     _DestinationWarning,
+    "database_read_only",
     "jobs_unrouted",
     "timers_overdue",
     "timers_set_aside",
@@ -85,6 +86,7 @@ _HEADLINES: Mapping[FindingCode, str] = {
     "jobs_expired": "jobs for {} are expiring",
     "dead_letters": "{} has dead letters",
     "jobs_orphaned": "{} has orphaned jobs",
+    "database_read_only": "the database is read-only",
     "jobs_unrouted": "jobs have no destination",
     "timers_overdue": "timers are overdue",
     "timers_set_aside": "timers were set aside",

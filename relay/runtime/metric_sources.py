@@ -86,6 +86,7 @@ def _outbox_sources(process: Process, runner: DatabaseRunner, *, multidb: bool) 
             lambda outbox: outbox.engine.idle_flag.is_set if process.settings.replica.notify else None, None
         ),
         clock_offset_s=if_awake(lambda outbox: outbox.engine.clock.offset_s, None),
+        is_read_only=lambda: runner.is_read_only,
         endpoints_cached=if_awake(lambda outbox: len(endpoints.cache) if (endpoints := outbox.endpoints) else 0, 0),
         endpoints_unusable=if_awake(
             lambda outbox: endpoints.cache.unusable_count if (endpoints := outbox.endpoints) else 0, 0

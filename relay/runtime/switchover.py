@@ -105,6 +105,7 @@ def _log_read_only(database: str) -> None:
     advice = (
         "default_transaction_read_only is on; the relay keeps using this server until the connection string leads to "
         "a writable one; a promoted standby inherits ALTER DATABASE settings, so reset the setting there (see "
-        "docs/operate/failover.md#planned-switchover); unless a switchover is in progress, run `relay check`"
+        "docs/operate/failover.md#planned-switchover); unless a switchover is in progress, check whether the disk is "
+        "almost full, and run `relay check`"
     )
     event(logging.WARNING, "database_read_only", database=database, advice=advice)

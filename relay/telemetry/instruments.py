@@ -445,6 +445,15 @@ INSTRUMENTS = (
     ),
     Instrument(
         kind="gauge",
+        name="relay.database.read_only",
+        unit="",
+        labels=_DATABASE,
+        description="1 if the server or database is read-only by default, so producers cannot insert jobs.",
+        outbox_values=lambda outbox: _one_or_zero(outbox.is_read_only()),
+        combine=max,
+    ),
+    Instrument(
+        kind="gauge",
         name="relay.build.info",
         unit="",
         labels=("version",),

@@ -50,6 +50,7 @@ class OutboxSources:
     listen_failures: Callable[[], int]
     clock_offset_s: Callable[[], float | None]
     notify_enabled: Callable[[], bool | None] = lambda: None
+    is_read_only: Callable[[], bool | None] = lambda: None
     endpoints_cached: Callable[[], int] = int
     endpoints_unusable: Callable[[], int] = int
 

@@ -55,6 +55,16 @@ groups:
         annotations:
           summary: A database with unfinished jobs was removed from the database list; see the database_left log event for its name
 
+      - alert: RelayDatabaseReadOnly
+        # A planned switchover uses the same setting, and should finish within the 10 minutes.
+        # The minimum lets any replica resolve the alert, because the others may not have visited a sleeping database yet.
+        expr: min by (namespace, job, database) (relay_database_read_only) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ with $labels.database }}Database {{ . }}{{ else }}The database{{ end }} is read-only, so applications cannot insert jobs; check its free disk space, or finish the switchover'
+
       - alert: RelayBacklogOld
         # `(others)` groups many databases, so one pause must not silence it. Its age already excludes paused destinations.
         # The urgent age excludes low-priority backlogs that are shrinking. Older replicas report only the overall age.

@@ -34,6 +34,7 @@ _PROBLEM_LABELS: Mapping[FindingCode, str] = {
     "answers_are_web_pages": "answers are web pages",
     "jobs_overdue": "jobs are late",
     "dead_letters": "dead letters",
+    "database_read_only": "read-only",
     "jobs_unrouted": "unrouted jobs",
     "proxy_down": "the proxy of the endpoints does not work",
     "endpoints_failing": "many endpoints fail at once",

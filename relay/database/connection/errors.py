@@ -8,6 +8,7 @@ from psycopg import errors
 from psycopg_pool import PoolTimeout
 
 from relay.errors import DatabaseUnavailableError, RelayError, SchemaError
+from relay.text.database_advice import with_advice
 from relay.text.escaping import printable, printable_sql
 
 # Transient conflicts, after which the transaction can be retried. Usually it lost a race with another transaction or
@@ -170,7 +171,7 @@ def to_relay_error(error: Exception) -> RelayError:  # noqa: PLR0911 - one retur
                 or f"a database object is missing or has an unexpected definition ({text}); run `relay check --schema` "
                 "to find out whether the outbox schema is the cause"
             )
-        case errors.QueryCanceled():
+        case errors.QueryCanceled() if "user request" not in text:
             return DatabaseUnavailableError(f"the database took too long: {text}; see database.statement_timeout_s")
         case errors.LockNotAvailable():
             return DatabaseUnavailableError(
@@ -184,5 +185,5 @@ def to_relay_error(error: Exception) -> RelayError:  # noqa: PLR0911 - one retur
         case psycopg.DataError():
             return RelayError(f"the database rejected a value or returned an invalid one: {text}")
         case _ if isinstance(error, UNAVAILABLE_ERRORS):
-            return DatabaseUnavailableError(f"the database cannot be used: {text}")
+            return DatabaseUnavailableError(f"the database cannot be used: {with_advice(text)}")
     raise error

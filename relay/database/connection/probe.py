@@ -19,6 +19,7 @@ from relay.database.connection.pool import server_name
 from relay.database.connection.unsupported_servers import reject_unsupported_server
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError
+from relay.text.database_advice import with_advice
 
 #: Added to connection timeout errors. A paused Aurora cluster, for example, takes 15 s or more to accept a connection.
 SLOW_START_ADVICE = "if the server is slow to start, raise database.connect_timeout_s"
@@ -67,5 +68,5 @@ async def probe_database(dsn: str, *, timeout_s: float) -> str:
             raise DatabaseUnavailableError(f"{subject} {describe_login_failure(error)}: {reason}") from error
         if _TRANSIENT_FAILURE.search(reason):
             raise UnreachableError(f"{subject} cannot be reached: {reason}") from error
-        raise DatabaseUnavailableError(f"{subject} cannot be used: {reason}") from error
+        raise DatabaseUnavailableError(f"{subject} cannot be used: {with_advice(reason)}") from error
     return str(identity)

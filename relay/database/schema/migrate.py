@@ -55,6 +55,7 @@ from relay.database.schema.storage import set_compression
 from relay.database.schema.upgrade import CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
+from relay.text.database_advice import with_advice
 
 _CONNECT_TIMEOUT_S = 5
 # The timeout for comparing schema versions, which reads only the catalog and the small table outbox.migration.
@@ -435,7 +436,8 @@ def _connection_error(server: str, error: Exception) -> DatabaseUnavailableError
     remedy = f"; {SLOW_START_ADVICE}" if isinstance(error, errors.ConnectionTimeout) else ""
     if "unrecognized configuration parameter" in str(error):
         failed, remedy = "rejected the connection options", "; correct them, and in a URL write a space as %20"
-    return DatabaseUnavailableError(f"the database at {server} {failed}: {' '.join(str(error).split())}{remedy}")
+    reason = with_advice(" ".join(str(error).split()))
+    return DatabaseUnavailableError(f"the database at {server} {failed}: {reason}{remedy}")
 
 
 @contextlib.asynccontextmanager

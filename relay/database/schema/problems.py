@@ -15,6 +15,15 @@ _ENQUEUE_ONCE_ADVICE = (
     "first update any producer that relies on it, for example with ON CONFLICT; docs/produce/once.md shows how to "
     "enqueue an event only once"
 )
+_READ_ONLY = (
+    "new sessions are read-only, so applications cannot insert jobs: if this is the old primary of a switchover, "
+    "connect to the new one instead; if a managed service did this because the disk is almost full, add disk "
+    "space first"
+)
+_ALLOW_WRITES = (
+    "to allow writes, run {name} (in a read-only session, first run SET default_transaction_read_only = off), then "
+    "reconnect the applications"
+)
 # Message templates by problem kind. Each is split at its first colon into a cause and a fix. Names are substituted
 # after the split, so they may contain colons.
 _MESSAGES = {
@@ -72,15 +81,17 @@ _MESSAGES = {
         "trigger {name} does not fire in every session, so each erasure has to scan all failed attempts: "
         "ALTER TABLE outbox.{table} ENABLE ALWAYS TRIGGER {name}"
     ),
-    "read-only": (
-        "new sessions are read-only, so applications cannot insert jobs: if this is the old primary of a switchover, "
-        "connect to the new one instead; if a managed service did this because the disk is almost full, add disk "
-        "space first; to allow writes, run {name} (in a read-only session, first run SET "
-        "default_transaction_read_only = off), then reconnect the applications"
+    "read-only server": (
+        f"{_READ_ONLY}; to allow writes, turn off default_transaction_read_only in your provider's settings, or as a "
+        "superuser, run ALTER SYSTEM SET default_transaction_read_only = off, then SELECT pg_reload_conf()"
     ),
+    "read-only database": f"{_READ_ONLY}; {_ALLOW_WRITES}",
+    "read-only role": f"a producer role's new sessions are read-only, so it cannot insert jobs: {_ALLOW_WRITES}",
     "role": "the role {name} does not exist: run `relay migrate`, which creates it with its grants",
 }
-_WARNINGS = frozenset({"policies", "timers", "mode", "read-only", "leftover", "toast leftover"})
+#: The kinds of problem that the `database_read_only` finding also reports.
+READ_ONLY_KINDS = frozenset({"read-only server", "read-only database"})
+_WARNINGS = READ_ONLY_KINDS | {"policies", "timers", "mode", "read-only role", "leftover", "toast leftover"}
 _REUSED_IDS = (
     "outbox.{table} would reuse id {next}, though ids up to {highest} were used: {effect}; run `relay advance-ids`"
 )
@@ -91,10 +102,6 @@ _EFFECTS = {
     ),
     "operation": "deliveries continue, but changes by operators are rejected, and changes by replicas are not recorded",
 }
-STANDBY_ADVICE = (
-    "point the connection string at the primary, or list all hosts with target_session_attrs=read-write; if there is "
-    "no primary, a superuser can promote this server with SELECT pg_promote()"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +111,8 @@ class Problem:
     message: Advice
     is_fatal: bool
     is_error: bool
+    #: The key of the message template, for a problem that is visible in the system catalogs.
+    kind: str | None = None
 
 
 async def catalog_problems(transaction: Transaction) -> list[Problem]:
@@ -128,7 +137,10 @@ async def ownership_problems(database: Database) -> list[Problem]:
 async def _query_problems(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
         Problem(
-            _advice(_MESSAGES[kind], table=table, name=printable_sql(name)), is_fatal, is_error=kind not in _WARNINGS
+            _advice(_MESSAGES[kind], table=table, name=printable_sql(name)),
+            is_fatal,
+            is_error=kind not in _WARNINGS,
+            kind=kind,
         )
         for kind, table, name, is_fatal in await source.fetch(statement, {})
     ]

@@ -85,8 +85,8 @@ class FleetStore:
         self._own_holds: Mapping[str, DestinationState] = {}
         #: The maintenance loops for which the last heartbeat found work.
         self.due_loops: list[LoopName] = []
-        #: Whether the last heartbeat found the server or database read-only by default.
-        self.read_only = False
+        #: Whether the last heartbeat found the server or database read-only by default; None before the first one.
+        self.read_only: bool | None = None
         #: How long the commit of the last heartbeat took; None if it was not timed, or wrote nothing.
         self.commit_latency: CommitLatency | None = None
         self._fingerprints = Fingerprints()

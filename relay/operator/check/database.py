@@ -12,7 +12,7 @@ from relay.database.schema.diff import diff_schema
 from relay.database.schema.invalid_jobs import invalid_job_problems
 from relay.database.schema.migrate import compare_schema_version
 from relay.database.schema.problems import (
-    STANDBY_ADVICE,
+    READ_ONLY_KINDS,
     Problem,
     catalog_problems,
     ownership_problems,
@@ -26,9 +26,10 @@ from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
 from relay.operator.check_result import CheckResult
 from relay.operator.compression import check_compression
-from relay.operator.findings.outbox_rules import tables_unusable_finding
+from relay.operator.findings.outbox_rules import read_only_finding, tables_unusable_finding
 from relay.operator.restore.overtaking_jobs import find_overtaking_jobs
 from relay.text.counts import pluralize
+from relay.text.database_advice import STANDBY_ADVICE
 from relay.text.escaping import printable_sql
 
 REACHABLE = CheckResult("database", "ok", "reachable")
@@ -217,6 +218,8 @@ def _unavailable_result(settings: Settings, subject: str, message: str) -> Check
 
 
 def _problem_result(problem: Problem) -> CheckResult:
+    if problem.kind in READ_ONLY_KINDS:
+        return CheckResult("tables", "warning", problem.message, (read_only_finding(),))
     findings = (tables_unusable_finding(problem.message),) if problem.is_fatal else ()
     return CheckResult("tables", "fault" if problem.is_error else "warning", problem.message, findings)
 

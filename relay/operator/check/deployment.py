@@ -21,6 +21,8 @@ from relay.replay.backfills import Backfill, list_backfills
 from relay.text.copy_advice import with_copy_warning
 
 _SHARED_NAME_ADVICE = "if another service uses the same destination name, rename one of the destinations first"
+# The findings that the table checks in database.py have already reported.
+_TABLE_CODES: frozenset[FindingCode] = frozenset({"tables_unusable", "database_read_only"})
 
 
 async def check_deployment(
@@ -45,8 +47,7 @@ async def check_deployment(
         *await _check_two_phase(database, settings),
         *_check_shared_retention(registered, settings),
     ]
-    # Skip `tables_unusable` findings, because the table checks in database.py have already reported them.
-    return list(add_unreported_findings(results, [each for each in status.findings if each.code != "tables_unusable"]))
+    return list(add_unreported_findings(results, [each for each in status.findings if each.code not in _TABLE_CODES]))
 
 
 def _select_findings(findings: Sequence[Finding], code: FindingCode, subjects: Container[str]) -> tuple[Finding, ...]:

@@ -178,6 +178,8 @@ class FindingFacts:
     missing_topics: Sequence[MissingTopic] = ()
     #: Captures whose table was truncated, unless the operator has dismissed the TRUNCATE.
     truncated: Sequence[Capture] = ()
+    #: Whether the server or database is read-only by default.
+    read_only: bool = False
 
     def age_s(self, at: datetime | None) -> float:
         """Returns the seconds elapsed since `at`, or 0 if `at` is None."""

@@ -10,7 +10,9 @@ SELECT now(), (SELECT s.taken_at FROM outbox.sample s) AS sampled_at,
        u.topic AS unrouted_topic, u.created_at AS unrouted_since,
        v.seen_at AS visited_at, v.every_s AS visit_s,
        (SELECT t.run_at FROM outbox.timer t WHERE t.failed_at IS NULL ORDER BY t.run_at LIMIT 1) AS next_timer_at,
-       f.failed_at AS timer_failed_at, f.topic AS timer_topic, left(f.error, 200) AS timer_error
+       f.failed_at AS timer_failed_at, f.topic AS timer_topic, left(f.error, 200) AS timer_error,
+       (SELECT \ir read_only_default.sql
+       ) AS read_only
   FROM (SELECT) one
   LEFT JOIN outbox.visit v
          ON NOT EXISTS (SELECT FROM outbox.sample s WHERE s.taken_at > v.seen_at + v.every_s * interval '1 s')

@@ -29,6 +29,7 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.failing_since IS NOT NULL)
     OR EXISTS (SELECT FROM outbox.traffic t WHERE t.step = 'minute' AND t.at > now() - interval '1 h' AND t.expired > 0)
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
+    OR \ir read_only_default.sql
     OR \ir any_capture_broken.sql
     OR %(sends_deletes)s::boolean
        AND EXISTS (SELECT FROM outbox.captures() c WHERE outbox.capture_truncated_at(c.topic) IS NOT NULL)

@@ -26,6 +26,8 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     if not status.is_served:
         yield _no_replica(facts).with_size(headline_counts.describe_total_waiting(status))
     yield from _replica_findings(facts)
+    if facts.read_only:
+        yield read_only_finding()
     if status.unrouted:
         yield _unrouted(status, facts)
     yield from _timers(status, facts)
@@ -48,6 +50,16 @@ def vacuum_finding(holder: VacuumHolder | None, aged: Finding | None) -> Finding
 def tables_unusable_finding(advice: Advice) -> Finding:
     """Returns the finding for a problem with the relay's tables that prevents a replica from running."""
     return _finding_from_advice("tables_unusable", "outbox", advice)
+
+
+def read_only_finding() -> Finding:
+    """Returns the finding for a server or database that is read-only by default."""
+    cause = "default_transaction_read_only is on, so applications cannot insert jobs"
+    remedy = (
+        "if a managed service did this because the disk is almost full, add disk space; if this is the old primary of "
+        "a planned switchover, connect to the new one; otherwise run `relay check` to see how to allow writes"
+    )
+    return make_finding("database_read_only", "database", cause, remedy)
 
 
 def _finding_from_advice(code: FindingCode, subject: str, advice: Advice, since: datetime | None = None) -> Finding:

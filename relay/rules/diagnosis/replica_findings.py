@@ -6,6 +6,7 @@ from typing import Any
 
 from relay.model.finding import Finding, FindingCode, make_finding
 from relay.text.copy_advice import with_copy_warning
+from relay.text.database_advice import find_advice
 from relay.text.escaping import printable
 
 #: The key under which a replica stores its own problems in its `state` column. The other keys are destination names,
@@ -30,7 +31,8 @@ _REMEDIES: Mapping[FindingCode, str] = {
         "run `relay check` to see whether a key is missing from endpoints.keys; fix the configuration and restart"
     ),
     "replica_failing": (
-        "run `relay check` to find missing grants; otherwise release the lock or fix the trigger that causes the error"
+        "fix the database error: run `relay check` to find missing grants, end a transaction that holds a lock, or fix "
+        "a trigger that raises the error"
     ),
 }
 
@@ -68,8 +70,16 @@ def parse_findings(published: Sequence[Mapping[str, Any]]) -> list[Finding]:
     """Parses the findings that a replica has published. Unknown codes from newer releases are skipped."""
     return [
         make_finding(
-            code, _SUBJECTS[code], stored["cause"], _REMEDIES[code], datetime.fromtimestamp(stored["since"], UTC)
+            code,
+            _SUBJECTS[code],
+            stored["cause"],
+            _remedy(code, stored["cause"]),
+            datetime.fromtimestamp(stored["since"], UTC),
         )
         for stored in published
         if (code := stored["code"]) in _SUBJECTS
     ]
+
+
+def _remedy(code: FindingCode, cause: str) -> str:
+    return (find_advice(cause) if code == "replica_failing" else None) or _REMEDIES[code]

@@ -150,6 +150,12 @@ class DatabaseRunner:
         return (outbox.sampler.gauges if outbox else ()) or self._visitor.gauges
 
     @property
+    def is_read_only(self) -> bool | None:
+        """Whether the last heartbeat or check for work found the database read-only by default; None if unknown."""
+        from_heartbeat = outbox.configured.heartbeat.is_read_only if (outbox := self.outbox) else None
+        return self._visitor.is_read_only if from_heartbeat is None else from_heartbeat
+
+    @property
     def cached_findings(self) -> CachedFindings:
         """The cached diagnosis and sample of jobs, which the dashboard uses while the database sleeps."""
         identities, findings_cache = self._duplicates.identities, self._visitor.findings_cache

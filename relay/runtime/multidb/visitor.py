@@ -77,6 +77,8 @@ class Visitor:
         self.gauges: Sequence[Gauge] = ()
         #: The destinations that were paused at the last check.
         self.paused: Sequence[str] = ()
+        #: Whether the last check found the database read-only by default; None before the first check.
+        self.is_read_only: bool | None = None
         self._cached: _CachedResult | None = None
         settings = process.settings
         has_dashboard = not process.until_idle and bool(settings.web.admin_token or settings.web.viewer_token)
@@ -225,7 +227,7 @@ class Visitor:
         return self._build_outcome(visit, details, began_s)
 
     def _build_outcome(self, visit: Row, details: VisitRow, began_s: float) -> VisitOutcome:
-        self.seen_s = time.monotonic()
+        self.seen_s, self.is_read_only = time.monotonic(), visit.read_only
         # Time the next check from the start of the query, because the query cannot see jobs committed after that.
         elapsed_s, section = self.seen_s - began_s, self._section
         delay_s = visit_schedule.next_visit_in_s(

@@ -465,6 +465,15 @@ async def transaction_is_forgotten(it):
     await execute(it.dsn, "ALTER TABLE outbox.job RESET (autovacuum_enabled)", "VACUUM outbox.job")
 
 
+@scenario(None, "database_read_only")
+async def database_is_read_only_by_default(it):
+    await it.start()
+    await it.sql(f"ALTER DATABASE {dbname(it.dsn)} SET default_transaction_read_only = on")
+    yield
+    [statement] = re.findall(r"run (ALTER DATABASE [^(]+)", (await it.command("check")).output)
+    await execute(it.dsn, "SET default_transaction_read_only = off", statement)
+
+
 @scenario("pending", "table_aged")
 async def autovacuum_is_off(it):
     await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)

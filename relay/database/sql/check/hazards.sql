@@ -2,8 +2,7 @@
 -- bypass a row-level security policy. Returns the same columns as problems.sql.
 --
 -- One such problem is default_transaction_read_only = on, because it blocks producers even though the relay overrides
--- it for its own sessions (settings.sql). pg_settings shows the current user's default, which equals the server's
--- default unless a database or role setting overrides it.
+-- it for its own sessions (settings.sql). It is reported for the server, the database and each producer role.
 --
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.
@@ -62,6 +61,10 @@ read_only AS (
      CROSS JOIN unnest(s.setconfig) AS c (setting)
      WHERE c.setting LIKE 'default_transaction_read_only=%%'
        AND s.setdatabase IN (0, (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()))
+),
+database_default AS (
+    SELECT \ir read_only_default.sql
+           AS is_read_only
 )
 SELECT f.kind, f.on_table, f.name, false AS stops
   FROM (SELECT a.kind, 'job' AS on_table, a.name
@@ -103,7 +106,7 @@ SELECT f.kind, f.on_table, f.name, false AS stops
          WHERE t.tgname IN ('job_route', 'job_is_valid', 'attempt_forget', 'job_forget_response')
            AND t.tgenabled NOT IN ('O', 'A')
          UNION ALL
-        SELECT 'read-only', '',
+        SELECT CASE r.setrole WHEN 0 THEN 'read-only database' ELSE 'read-only role' END, '',
                format('ALTER %%s%%s RESET default_transaction_read_only',
                       CASE WHEN r.setrole <> 0 THEN 'ROLE ' || r.setrole::regrole
                            WHEN r.setdatabase <> 0 THEN 'DATABASE ' || quote_ident(current_database())
@@ -112,15 +115,11 @@ SELECT f.kind, f.on_table, f.name, false AS stops
                            THEN ' IN DATABASE ' || quote_ident(current_database()) END)
           FROM read_only r
          WHERE r.is_on
-           AND (r.setrole = 0 OR r.setrole IN (SELECT m.member
-                                                 FROM pg_auth_members m
-                                                WHERE m.roleid = to_regrole('outbox_producer')))
+           AND (r.setrole = 0 AND (SELECT d.is_read_only FROM database_default d)
+                OR r.setrole IN (SELECT m.member FROM pg_auth_members m WHERE m.roleid = to_regrole('outbox_producer')))
          UNION ALL
-        SELECT 'read-only', '', 'ALTER SYSTEM SET default_transaction_read_only = off, then SELECT pg_reload_conf()'
-          FROM pg_settings g
-         WHERE g.name = 'default_transaction_read_only' AND g.reset_val = 'on'
-           AND NOT EXISTS (SELECT
-                             FROM read_only r
-                            WHERE r.setrole IN (0, (SELECT u.oid FROM pg_roles u WHERE u.rolname = current_user)))
+        SELECT 'read-only server', '', ''
+          FROM database_default d
+         WHERE d.is_read_only AND NOT EXISTS (SELECT FROM read_only r WHERE r.setrole = 0)
        ) f
  ORDER BY f.kind, f.on_table, f.name

@@ -12,6 +12,7 @@
 -- endpoints, unless this replica serves all of them too (for last_visit.sql).
 --
 -- `incidents_due` is true if this replica should run the incident check, which does not wake the database.
+-- `read_only` feeds the metric while no heartbeat does.
 --
 -- The commit is asynchronous, because the next visit rewrites the row if a crash loses it.
 --
@@ -57,4 +58,6 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                         pg_postmaster_start_time())::text
           END AS change_token,
           EXISTS (SELECT FROM outbox.incident_state i WHERE i.next_check_at <= now()) AS incidents_due,
+          (SELECT \ir read_only_default.sql
+          ) AS read_only,
           set_config('synchronous_commit', 'off', true) AS commits

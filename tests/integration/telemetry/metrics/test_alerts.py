@@ -84,7 +84,7 @@ def test_every_alert_is_listed_as_tested() -> None:
         "RelayClockDiffers", "RelayConfigurationRefused", "RelayEventsLost", "RelayLaneHealed", "RelayNoProgress",
         "RelayPollingOnly", "RelayReplicaAbsent", "RelayEndpointsUnusable", "RelayEndpointsFailing",
         "RelayDatabaseUnread", "RelayDatabaseListFaulty", "RelayDatabaseLeftUnfinished", "RelayProxyDown",
-        "RelayBacklogLate", "RelayTopicFailing",
+        "RelayBacklogLate", "RelayTopicFailing", "RelayDatabaseReadOnly",
     }  # fmt: skip
 
 
@@ -129,6 +129,25 @@ async def test_topic_failing_alert_fires_only_after_sustained_failure(
     labels = {"destination": "shop", "topic": "order.paid", **RELAY}
     series = [input_series("relay_topic_failing", labels, f"_x{MINUTES + 1 - failing_min} 1x{failing_min - 1}")]
     assert await check_expressions(tmp_path, series, {firing_query("RelayTopicFailing", by="topic"): fired}) == ""
+
+
+@pytest.mark.parametrize(
+    ("replicas", "fired"),
+    [
+        ([f"0x{MINUTES - 9} 1x8"], set()),
+        ([f"0x{MINUTES - 12} 1x11"], {"RelayDatabaseReadOnly"}),
+        ([f"1x{MINUTES}", f"1x{MINUTES - 2} 0x1"], set()),
+    ],
+    ids=["short switchover", "lasting", "one replica has seen it end"],
+)
+async def test_read_only_alert_fires_after_ten_minutes_until_any_replica_finds_the_database_writable(
+    tmp_path: Path, replicas: list[str], fired: set[str]
+) -> None:
+    series = [
+        input_series("relay_database_read_only", {**RELAY, "instance": str(number)}, values)
+        for number, values in enumerate(replicas)
+    ]
+    assert await check_firing(tmp_path, series, fired, among="RelayDatabaseReadOnly") == ""
 
 
 @pytest.mark.parametrize(("down_min", "fired"), [(1, set()), (5, {"RelayProxyDown"})])

@@ -1,0 +1,92 @@
+"""A server that a provider makes read-only is reported by a finding and a metric, until it is writable again."""
+
+import contextlib
+import json
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from tests.support.databases import connected
+from tests.support.modes import SLEEPING
+from tests.support.pooler import pgbouncer
+from tests.support.queries import until
+
+METRIC = "relay_database_read_only"
+
+
+@contextlib.asynccontextmanager
+async def read_only_server(dsn):
+    async with connected(dsn) as admin:
+        try:
+            await admin.execute("ALTER SYSTEM SET default_transaction_read_only = on")
+            await admin.execute("SELECT pg_reload_conf()")
+            await until(admin, "SELECT current_setting('transaction_read_only')::boolean")
+            yield
+        finally:
+            await admin.execute("ALTER SYSTEM RESET default_transaction_read_only")
+            await admin.execute("SELECT pg_reload_conf()")
+            await until(admin, "SELECT NOT current_setting('transaction_read_only')::boolean")
+
+
+def shows(value):
+    return lambda scrape: METRIC in scrape.names and scrape.value(METRIC) == value
+
+
+async def finding_codes(installation):
+    return [each["code"] for each in json.loads(await installation.succeed("status", "--json"))["findings"]]
+
+
+async def read_only_lines(installation):
+    return [line for line in (await installation.command("check")).output.splitlines() if "cannot insert" in line]
+
+
+@pytest.mark.parametrize(
+    "path", ["direct", pytest.param("pooled", marks=[pytest.mark.needs("pgbouncer"), pytest.mark.long])]
+)
+async def test_read_only_server_is_reported_until_it_is_writable_again(
+    installation, web, receiver, database, sandbox, path
+):
+    with pgbouncer(sandbox, database) if path == "pooled" else contextlib.nullcontext(installation.dsn) as dsn:
+        installation.heartbeat_s = 0.2
+        installation.configure({"shop": {"url": receiver.url()}}, database={"dsn": dsn})
+        await installation.succeed("sync")
+        await installation.start()
+        await web.wait_for_scrape(shows(0))
+        async with read_only_server(database):
+            await web.wait_for_scrape(shows(1))
+            assert await finding_codes(installation) == ["database_read_only"]
+            assert [(await web.get(probe))[0] for probe in ("/livez", "/readyz")] == [200, 200]
+        await web.wait_for_scrape(shows(0))
+        assert await finding_codes(installation) == []
+
+
+async def test_metric_follows_a_sleeping_database_without_waking_it(installation, web, receiver, several):
+    [dsn] = several("north").values()
+    installation.configure({"shop": {"url": receiver.url()}}, database={"dsn": dsn, **SLEEPING})
+    await installation.succeed("sync")
+    replica = await installation.start()
+    await web.wait_for_scrape(shows(0))
+    async with read_only_server(dsn):
+        await web.wait_for_scrape(shows(1))
+    await web.wait_for_scrape(shows(0))
+    assert replica.logged("database_awake") == []
+
+
+async def test_check_reports_a_read_only_server_once_with_a_fix_that_needs_no_superuser(installation, database):
+    installation.configure({})
+    async with read_only_server(database):
+        [line] = await read_only_lines(installation)
+    assert "in your provider's settings" in line
+
+
+async def test_read_only_connection_string_is_not_reported(installation, database):
+    installation.configure({}, database={"dsn": make_conninfo(database, options="-c default_transaction_read_only=on")})
+    assert "database_read_only" not in await finding_codes(installation)
+    assert await read_only_lines(installation) == []
+
+
+async def test_connection_rejected_by_target_session_attrs_names_both_causes(installation, database):
+    installation.configure({}, database={"dsn": make_conninfo(database, target_session_attrs="read-write")})
+    async with read_only_server(database):
+        done = await installation.command("status")
+    assert (done.code, "disk" in done.error, "switchover" in done.error) == (3, True, True)
