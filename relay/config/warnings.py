@@ -20,7 +20,8 @@ from relay.config.value_types import TOPIC_RULE, VALID_TOPIC_PATTERN
 from relay.errors import ConfigError
 from relay.model.destination import DATABASE_FIELD
 from relay.rules.matching.topics import is_event_topic, matches
-from relay.rules.requests.method_and_path import PING_TOPIC, field_names, path_with_query
+from relay.rules.requests.document_api import is_document_request
+from relay.rules.requests.method_and_path import PING_TOPIC, append_path, field_names, path_with_query
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
@@ -136,7 +137,12 @@ def _impossible_topics(settings: Settings) -> Iterator[str]:
 
 def _suspicious_requests(settings: Settings) -> Iterator[str]:
     for name, destination in settings.destinations.items():
-        for (topic, *branch), request in destination.all_requests().items():
+        requests, url = destination.all_requests(), secret_text(destination.url) or ""
+        stores_documents = any(
+            is_document_request(each.method, append_path(url, path_with_query(each.path, each.query)))
+            for each in requests.values()
+        )
+        for (topic, *branch), request in requests.items():
             if topic == PING_TOPIC:
                 continue
             key = printable(format_key_path(("destinations", name, "requests", topic, *branch)))
@@ -149,7 +155,7 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
                     "destination explicitly"
                 )
             target = path_with_query(request.path, request.query)
-            targets_document = request.path or field_names(target) or request.method != "POST"
+            targets_document = (request.path and stores_documents) or field_names(target) or request.method != "POST"
             names_database = DATABASE_FIELD in target + (request.body.parsed.text if request.body else "")
             if settings.databases.is_present and targets_document and not names_database:
                 yield (

@@ -65,6 +65,19 @@ def indexed(primary_key, body="{$}"):
     return {"query": {"primaryKey": primary_key}, "body": [body]}
 
 
+def notice(path):
+    return {"path": path, "body": {"page": "{$.key.id}"}}
+
+
+def delete_where(**query):
+    return {"method": "DELETE", "query": query}
+
+
+PREFIXED = {"path": "/upsert", "body": {"id": "page-{entity_id}"}}
+PUT_ROW = {**PUT, "body": "{$.row}"}
+DELETE_IN_TABLE = {**DELETE, "body": {"table": "{$.table}"}}
+IS_DELETED = {"path": "$.op", "eq": "deleted"}
+
 MISTAKES = {
     "filter without row": ({"filter": PUBLIC}, CHANGE, "every job of pages is discarded: use $.row.public"),
     "filter with other topics": ({"filter": PUBLIC, "topics": MIXED}, CHANGE, "is discarded: use $.row.public"),
@@ -132,6 +145,17 @@ MISTAKES = {
         {**when(PUBLIC), "topics": ["pages.created", "pages.updated"]}, {}, "topics omits pages.deleted"),
     "delete sent as empty PUT": ({"requests": {"pages.*": PUT}}, {}, "sends pages.deleted as PUT, like an update"),
     "delete sent as row": ({"requests": {"*": indexed("id", "{$.row}")}}, CHANGE, "sends pages.deleted as POST"),
+    "null document": ({"requests": {"*": indexed("id", "{$.record}")}}, SUPABASE, "sends pages.deleted as POST"),
+    "prefix missing in query": (mirror(PREFIXED, delete_where(id="eq.{entity_id}")), {}, "by page-{entity_id}"),
+    "prefix missing in body": (
+        mirror(PREFIXED, {"path": "/delete", "body": {"ids": ["{entity_id}"]}}), {}, "by page-{entity_id}"),
+    "other field in query": (mirror(PUT, delete_where(id="{entity_key}")), {}, "identifies them by {entity_id}"),
+    "filter on a mirror that deletes with POST": (
+        mirror(PUT, {"path": "/points/delete", "body": {"points": ["{entity_id}"]}}, filter=PUBLIC), {},
+        "move the condition to `when`"),
+    "misspelled entry": ({"requests": {"pages.*": PUT, "pages.delete": DELETE}}, {}, "pages.delete matches no topic"),
+    "entry named like the statement": ({"requests": {"pages.insert": PUT}}, {}, "pages.insert matches no topic"),
+    "delete entry with another name": ({"requests": {"pages.gone": DELETE}}, {}, "pages.gone matches no topic"),
 }  # fmt: skip
 
 CORRECT = {
@@ -202,6 +226,45 @@ CORRECT = {
     "documented filter": (yaml.safe_load(snippet("docs/produce/triggers.md", "only-created")),
                           {**CHANGE, "topic": "orders"}),
     "delete sent with op": ({"requests": {"pages.*": PUT}}, CHANGE),
+    "same prefix in body": (mirror(PREFIXED, {"path": "/delete", "body": {"ids": ["page-{entity_id}"]}}), {}),
+    "same prefix in query": (mirror(PREFIXED, delete_where(id="page-{entity_id}")), {}),
+    "same prefix after an operator": (mirror(PREFIXED, delete_where(id="eq.page-{entity_id}")), {}),
+    "same prefix in a named OData key": (mirror(PREFIXED, {**DELETE, "path": "/Pages(id='page-{entity_id}')"}), {}),
+    "same file name": (mirror({"body": {"id": "{$.id}.json"}}, {**DELETE, "path": "/{entity_id}.json"}), {}),
+    "id with a slash": (mirror({"body": {"id": "pages/{$.id}"}}, {**DELETE, "path": "/pages/{entity_id}"}), {}),
+    "delete by another field": (
+        mirror({"body": {"id": "page-{$.id}", "page": "{$.id}"}}, delete_where(page="eq.{entity_id}")), {}),
+    "delete by expression": (
+        mirror(indexed("code"), {"path": "/delete", "body": {"filter": "id = {entity_id}"}}), {}),
+    "id of the event": (mirror({"body": {"id": "change-{$.id}", "page": "{$.id}"}}), {}),
+    "id in the whole payload": (mirror({}), {}),
+    "literal braces beside the id": (mirror({"body": {"a": "{{$[}}", "id": "p-{$.id}", "page": "{$.id}"}}), {}),
+    "write without content": (mirror({"path": "/rebuild", "body": {"all": True}}), {}),
+    "two notices": (
+        mirror(notice("/page-created"), notice("/page-deleted"), topics=["pages.created", "pages.deleted"]), CHANGE),
+    "filtered notices": (mirror(notice("/page-changed"), notice("/page-deleted"), filter=ROW_PUBLIC), CHANGE),
+    "notices named by verb": (mirror(notice("/pages/update"), notice("/pages/delete"), filter=ROW_PUBLIC), CHANGE),
+    "notice after a write": (mirror(PUT, notice("/page-deleted"), filter=ROW_PUBLIC), CHANGE),
+    "filter only on deletes": (only("deleted", DELETE, filter=ROW_PUBLIC), CHANGE),
+    "filter lets the transition pass": (
+        when(ROW_PUBLIC, filter={"any": [ROW_PUBLIC, {"path": "$.old.public", "eq": True}]}), CHANGE),
+    "filter lets the transition pass in old_record": (
+        when({"path": "$.record.public", "eq": True}, filter={"any": [
+            {"path": f"$.{row}.public", "eq": True} for row in ("record", "old_record")]}), SUPABASE),
+    "copy of only the key": (mirror({**PUT, "body": {"id": "{$.id}"}}, topics=["pages.created", "pages.deleted"]), {}),
+    "application topic with the prefix": ({"requests": {"pages.published": {"path": "/published"}}}, {}),
+    "application topics below the prefix": ({"requests": {"pages.comments.*": {"path": "/comments"}}}, {}),
+    "op with a default": ({"requests": {"*": {**PUT, "body": ["{$.row}", '{$.op|""}']}}}, CHANGE),
+    "row and envelope": ({"requests": {"*": {**PUT, "body": ["{$.row}", "{$}"]}}}, CHANGE),
+    "null replaces the document": ({"requests": {"*": {**PUT, "body": "{$.record}"}}}, SUPABASE),
+    "deletes go to otherwise": (
+        {"requests": {"*": {**PUT_ROW, "when": {"not": IS_DELETED}, "otherwise": notice("/remove")}}}, CHANGE),
+    "tombstone chosen by op": (
+        {"requests": {"*": {**PUT, "when": IS_DELETED, "body": {"gone": True, "was": "{$.row}"},
+                            "otherwise": PUT_ROW}}}, CHANGE),
+    "table named in the delete": (
+        {"topics": ["*"], "requests": {"*": PUT, "pages.deleted": DELETE_IN_TABLE, "users.deleted": DELETE_IN_TABLE}},
+        CHANGE),
 }  # fmt: skip
 
 

@@ -69,6 +69,21 @@ def test_path_without_database_placeholder_warns_with_multiple_databases(tmp_pat
     assert warning.startswith("destinations.search.requests.a.x.path has no {database}")
 
 
+@pytest.mark.parametrize(
+    ("entry", "count"),
+    [
+        ("path: /order-created", 0),
+        ("path: /delete-batch", 1),
+        ("path: /a, query: {primaryKey: id}", 1),
+        ("method: PUT", 1),
+    ],
+)
+def test_only_requests_that_address_a_document_need_the_database_placeholder(tmp_path, entry, count):
+    file = tmp_path / "relay.yaml"
+    file.write_text(f"{with_entry(entry)}databases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
+    assert len(warnings(load(file, {}))) == count
+
+
 def with_entry(entry):
     return f"{SEARCH}    requests:\n      a.*: {{{entry}}}\n"
 

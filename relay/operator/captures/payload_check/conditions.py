@@ -82,7 +82,7 @@ def check_when(destination: Destination, subscriptions: Sequence[Subscription]) 
     for entry in destination.requests:
         if entry.when is None or entry.otherwise is None:
             continue
-        loss = "every row of {} is deleted at the receiver" if is_delete(entry.otherwise) else None
+        loss = "every row of {} is deleted at the receiver" if is_delete(entry.otherwise, destination) else None
         is_shared = not any(is_table_pattern(entry.topic, each.table) for each in subscriptions)
         is_shared = is_shared and has_other_topics(destination, subscriptions)
         setting = _Setting(f"requests.{entry.topic}.when", entry.when.predicate, loss, is_shared, is_strict=True)

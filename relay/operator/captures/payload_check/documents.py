@@ -2,14 +2,15 @@
 
 The receiver's API is unknown, so the check relies on three conventions for a document's id: the body field that the
 query parameter `primaryKey` names (Meilisearch), a path segment, and a body field named `id`. Ids are compared as
-templates, in which `{entity_id}` also stands for the table's primary key column.
+templates, in which `{entity_id}` also stands for the table's primary key column. A delete may surround the id with
+syntax of its own, as in `id=eq.42`.
 """
 
 import json
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from urllib.parse import parse_qs, unquote
+from urllib.parse import parse_qs, parse_qsl, unquote
 
 from relay.model.body import BodyField
 from relay.model.filter import JsonPath
@@ -23,7 +24,7 @@ from relay.text.counts import join_names
 
 _PATH_FIELD = re.compile(r"\{(\$[^{}|]*)\}")
 # The parts of a path segment that do not belong to the id, as in `42.json`, `42:update` and `Items('42')`.
-_SEGMENT_SYNTAX = re.compile(r"^\w+\('?|'?\)$|[.:]\w+$")
+_SEGMENT_SYNTAX = re.compile(r"^\w+\((?:\w+=)?'?|'?\)$|[.:]\w+$")
 _ENTITY_FIELDS = ("entity_id", "entity_key", "entity_key_sha256")
 _GUIDE = "docs/produce/mirroring.md#document-ids"
 
@@ -52,7 +53,12 @@ def check_shared_ids(subscriptions: Sequence[Subscription]) -> Iterator[str]:
     for subscription in subscriptions:
         table = subscription.table
         kinds = [table.columns[name].kind for name in table.capture.key if name in table.columns]
-        deletes = [each.template for each in subscription.requests() if each.template.method == "DELETE"]
+        # A body can say which table the id belongs to.
+        deletes = [
+            each.template
+            for each in subscription.requests()
+            if each.template.method == "DELETE" and not (each.template.body and _body_fields(each))
+        ]
         for path in {template.path for template in deletes} if subscription.is_mirror and kinds == ["number"] else ():
             if "{entity_id}" in path and "{entity_key}" not in path:
                 tables_by_path[path].append(table.name)
@@ -77,7 +83,7 @@ def _omitted_key_warning(write: Request, primary_key: str | None, *, is_mirrored
     # A message that only mentions a few columns, such as a chat notification, does not need to identify its row.
     if not (is_mirrored or any(value.kind == "object" for value in _sent_values(write))):
         return None
-    known = {*_sent_columns(write), capture.tenant}  # the tenant is also sent in a header
+    known = {*sent_columns(write), capture.tenant}  # the tenant is also sent in a header
     if any(known.issuperset(key) for key in (capture.key, *table.unique_keys)):
         return None
     alternative = "" if primary_key else ", or put {entity_id} in the request's path, query or body"
@@ -103,26 +109,31 @@ def _absent_id_warning(write: Request, primary_key: str) -> str | None:
 
 
 def _other_id_warning(write: Request, primary_key: str | None, delete: Request) -> str | None:
-    deleted_id = _path_id(delete) or _body_id(delete) or _entity_field(delete)
+    target = _delete_target(delete, primary_key)
+    deleted_id = _path_id(delete) or target or _entity_field(delete)
     if deleted_id is None:
         return None
     capture, fix = write.payload.table.capture, f"use the same id in both requests ({_GUIDE})"
-    expected = _expand(deleted_id, delete.payload)
-    if primary_key and (written_id := _document_field(write, primary_key)):
-        is_same = _expand(written_id, write.payload) == expected
+
+    def is_deleted(written: str) -> bool:
+        whole_id = rf"(?<![\w:}}-]){re.escape(_expand(written, write.payload))}(?![\w{{-])"
+        return bool(re.search(whole_id, _expand(target or "", delete.payload)))
+
+    if target and primary_key and (written_id := _document_field(write, primary_key)):
+        is_same = is_deleted(written_id)
         fix = _primary_key_fix(write, primary_key) if "{$" in written_id and "{entity_" in deleted_id else fix
         written_id += " (primaryKey)"
     elif "{entity_" not in deleted_id:
         return None  # the delete uses a column, and nothing says which field the receiver takes as the id
-    elif written_id := _path_id(write):
-        # The literal text in a query value is unknown syntax, such as `eq.`, so then only the fields are compared.
-        is_in_query = not (_path_id(delete) or _body_id(delete))
-        is_same = _expand(written_id, write.payload) == expected or (is_in_query and _entity_field(write) == deleted_id)
-    elif (written_id := _document_field(write, "id")) and "{entity_" in _expand(written_id, write.payload):
-        is_same = _expand(written_id, write.payload) == expected
+    elif target and (written_id := _path_id(write)):
+        is_same = is_deleted(written_id)
+    elif target and (written_id := _document_field(write, "id")) and "{entity_" in _expand(written_id, write.payload):
+        # `id` is only a convention, so the receiver may take another field that has the deleted value.
+        is_same = is_deleted(written_id) or any(is_deleted(text) for _, text in _body_texts(write) if "{" in text)
     else:
         # The id is unknown, but a receiver cannot find a document by a value that no write has sent.
-        is_same = bool(_entity_field(write)) or (len(capture.key) == 1 and capture.key[0] in _sent_columns(write))
+        has_key = len(capture.key) == 1 and capture.key[0] in sent_columns(write)
+        is_same = has_key or bool(_entity_field(write)) or not _sent_values(write)
         written_id = None
     if is_same:
         return None
@@ -171,12 +182,34 @@ def _body_id(request: Request) -> str | None:
     )
 
 
+def _delete_target(delete: Request, primary_key: str | None) -> str | None:
+    """Returns the part of a delete that contains the document's id, or None if it may select by another field."""
+    path, _, query = delete.template.path.partition("?")
+    if _path_id(delete):
+        return unquote(path)
+    named = [*parse_qsl(query), *_body_texts(delete)]
+    ids = (text for name, text in named if name in ("id", "ids", primary_key) and "{entity_" in text)
+    return _body_id(delete) or next(ids, None)
+
+
+def _body_texts(request: Request) -> list[tuple[str, str]]:
+    """Returns each string in the body template, with the name of the nearest object member that contains it."""
+    nodes: list[tuple[str, object]] = [("", _document(request))]
+    for name, node in nodes:  # also visits the nodes that the loop appends
+        if isinstance(node, dict):
+            nodes.extend(node.items())
+        elif isinstance(node, list):
+            nodes.extend((name, item) for item in node)
+    return [(name, node) for name, node in nodes if isinstance(node, str)]
+
+
 def _sent_values(request: Request) -> list[Value]:
     paths = [() if field.name == "payload_text" else field.path for field in _body_fields(request)]
     return [value for path in paths if path is not None and (value := request.payload.find(path))]
 
 
-def _sent_columns(request: Request) -> set[str | None]:
+def sent_columns(request: Request) -> set[str | None]:
+    """Returns the columns that the request's body always contains. None stands for values that are not columns."""
     values = _sent_values(request)
     for value in values:  # also visits the members that the loop appends
         values.extend(value.members.values())

@@ -1,13 +1,22 @@
 """Finds topics of a captured table that the wrong entry of `requests` handles, which usually affects deletes."""
 
+import difflib
 from collections.abc import Iterator, Sequence
 
+from relay.model.body import BodyField
 from relay.model.destination import RequestTemplate
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload
-from relay.operator.captures.payload_check.subscriptions import Subscription
+from relay.operator.captures.payload_check.subscriptions import Request, Subscription
 from relay.rules.matching.topics import matches
-from relay.rules.requests.body_syntax import required_fields
 from relay.text.counts import join_names
+
+# Names that people give each event of a capture.
+_EVENT_NAMES = {
+    "created": ("created", "insert", "inserted"),
+    "updated": ("updated", "changed", "modified"),
+    "deleted": ("deleted", "removed", "destroy", "destroyed"),
+}
+_MIN_SIMILARITY = 0.85
 
 
 def check_entries(subscription: Subscription, tables: Sequence[CapturedTable]) -> list[str]:
@@ -21,14 +30,25 @@ def _check_unused_entries(subscription: Subscription, tables: Sequence[CapturedT
     captured = [topic for each in tables for topic in each.topics]
     # If every topic of the table has its own entry, an extra entry is meant for other jobs and is not a typo.
     without_entry = [payload for payload in subscription.payloads if subscription.entry(payload).topic != payload.topic]
-    for pattern in sorted(entry.topic for entry in destination.requests):
+    for entry in sorted(destination.requests, key=lambda each: each.topic):
+        pattern = entry.topic
         is_used = pattern in destination.topics or any(matches([pattern], topic) for topic in captured)
-        if without_entry and pattern.startswith(f"{table.capture.topic}.") and not is_used:
+        if not is_used and any(_is_meant_for(entry, payload) for payload in without_entry):
             sent = join_names([f"{each.topic} as {subscription.entry(each).method}" for each in without_entry])
             yield (
                 f"requests.{pattern} matches no topic of the captured table {table.name}, so the relay sends {sent}: "
                 "correct the entry's topic, or add that topic to `topics` if your application sends it"
             )
+
+
+def _is_meant_for(entry: RequestTemplate, payload: Payload) -> bool:
+    """Whether an entry misnames the payload's topic. Otherwise, it is for an application's topic with that prefix."""
+    prefix = f"{payload.table.capture.topic}."
+    if not entry.topic.startswith(prefix):
+        return False
+    name = entry.topic.removeprefix(prefix).lower()
+    is_similar = difflib.get_close_matches(name, _EVENT_NAMES[payload.event], cutoff=_MIN_SIMILARITY)
+    return bool(is_similar) or (payload.event == "deleted" and entry.method == "DELETE")
 
 
 def _check_delete_entry(subscription: Subscription) -> Iterator[str]:
@@ -37,8 +57,10 @@ def _check_delete_entry(subscription: Subscription) -> Iterator[str]:
         if payload.event != "deleted":
             continue
         is_shared = entry.topic != payload.topic
-        may_write = any(not each.is_delete for each in subscription.requests() if each.payload is payload)
-        if entry.when and (payload.root is None or (is_shared and entry.may_delete and may_write)):
+        requests = list(subscription.requests())
+        writes = [each for each in requests if each.payload is payload and not each.is_delete]
+        update_templates = [each.template for each in requests if each.payload is not payload]
+        if entry.when and (payload.root is None or (is_shared and entry.may_delete and writes)):
             result = (
                 "so a deleted row can stay at the receiver"
                 if payload.root
@@ -48,18 +70,25 @@ def _check_delete_entry(subscription: Subscription) -> Iterator[str]:
                 f"requests.{entry.topic}.when applies to {payload.topic}, {result}: give that topic its own entry "
                 "without `when`"
             )
-        elif is_shared and _stores_deleted_row(entry, payload):
+        # If `when` gives deletes a branch of their own, the receiver can tell them from updates.
+        elif is_shared and any(
+            _stores_deleted_row(each) and (not entry.when or each.template in update_templates) for each in writes
+        ):
             yield (
                 f"requests.{entry.topic} sends {payload.topic} as {entry.method}, like an update, so a deleted row "
                 "stays at the receiver: add an entry for that topic that deletes the document"
             )
 
 
-def _stores_deleted_row(entry: RequestTemplate, payload: Payload) -> bool:
+def _stores_deleted_row(write: Request) -> bool:
     """Whether the request replaces a document with a body that does not reveal that the row was deleted."""
-    if entry.method not in ("PUT", "PATCH") and "primaryKey=" not in entry.path:
+    template = write.template
+    has_primary_key = "primaryKey=" in template.path
+    if template.method not in ("PUT", "PATCH") and not has_primary_key:
         return False
-    if entry.body is None:
-        return payload.root is None
-    names = set(required_fields(entry.body))
-    return bool(names & {"$.row", "$.record"}) and not names & {"$.op", "$.type", "topic"}
+    if template.body is None:
+        return write.payload.root is None
+    names = {part.name for part in template.body.parts if isinstance(part, BodyField)}
+    # `record` is null in a delete event. Some stores take that as a delete, but a null has no primary key.
+    rows = {"$.row", "$.record"} if has_primary_key else {"$.row"}
+    return bool(names & rows) and not names & {"$", "$.op", "$.type", "topic", "payload_text"}

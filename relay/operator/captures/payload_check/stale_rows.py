@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Sequence
 
 from relay.model.destination import Destination
-from relay.model.filter import Predicate
+from relay.model.filter import Junction, Predicate
 from relay.operator.captures.payload_check.corrections import quote_columns
+from relay.operator.captures.payload_check.documents import sent_columns
 from relay.operator.captures.payload_check.evaluation import path_tests
 from relay.operator.captures.payload_check.payloads import Payload
 from relay.operator.captures.payload_check.subscriptions import (
@@ -25,10 +26,11 @@ def check_filtered_rows(destination: Destination, subscriptions: Sequence[Subscr
         for entry in destination.requests
     )
     deletes_changeable_rows = any(
-        _changeable_columns(destination.filter.predicate, payload)
+        _changeable_columns(destination.filter.predicate, payload) - _previous_columns(destination.filter.predicate)
         for subscription in subscriptions
         if any(request.is_delete for request in subscription.requests())
         for payload in subscription.payloads
+        if payload.event != "deleted"
     )
     if deletes_other_jobs or deletes_changeable_rows:
         yield (
@@ -50,6 +52,14 @@ def _changeable_columns(predicate: Predicate, payload: Payload) -> set[str]:
     """Returns the columns whose current value the predicate reads, and that can change without a delete event."""
     values = (payload.find(test.path) for test in path_tests(predicate) if test.path[:1] != ("old",))
     return {value.column for value in values if value and value.column} - payload.table.identity_columns
+
+
+def _previous_columns(predicate: Predicate) -> set[str | int]:
+    """Returns the columns whose previous value can pass a job on its own, such as the update that ends a match."""
+    if not (isinstance(predicate, Junction) and predicate.kind == "any"):
+        return set()
+    paths = (test.path for test in path_tests(predicate))
+    return {path[1] for path in paths if len(path) > 1 and path[0] in ("old", "old_record")}
 
 
 def _check_changed(subscription: Subscription) -> Iterator[str]:
@@ -76,18 +86,27 @@ def _check_changed(subscription: Subscription) -> Iterator[str]:
 def _check_missing_topics(subscription: Subscription) -> Iterator[str]:
     table, subscribed = subscription.table, [payload.topic for payload in subscription.payloads]
     # Inserts may be omitted on purpose, for example by a cache that loads rows on demand.
-    if missing := [topic for topic in table.topics if topic not in subscribed and not topic.endswith(".created")]:
+    optional = (".created",) if _depends_on_updates(subscription) else (".created", ".updated")
+    if missing := [topic for topic in table.topics if topic not in subscribed and not topic.endswith(optional)]:
         yield (
             f"topics omits {join_names(missing)}, so the receiver's copy of {table.name} keeps outdated rows: "
             f"subscribe to {table.capture.topic}.*"
         )
 
 
+def _depends_on_updates(subscription: Subscription) -> bool:
+    """Whether an update can outdate the receiver's copy, which it cannot if the copy consists of only the key."""
+    writes = [each for each in subscription.requests() if not each.is_delete]
+    identity = {None, *subscription.table.identity_columns}
+    return any(subscription.entry(each.payload).when or sent_columns(each) - identity for each in writes)
+
+
 def _check_unconditional_writes(subscription: Subscription) -> Iterator[str]:
     entries = [subscription.entry(payload) for payload in subscription.sent_payloads() if payload.event != "deleted"]
-    conditional = next((entry for entry in entries if entry.otherwise and is_delete(entry.otherwise)), None)
+    destination = subscription.destination
+    conditional = next((each for each in entries if each.otherwise and is_delete(each.otherwise, destination)), None)
     for entry in entries:
-        if conditional and entry.when is None and not is_delete(entry):
+        if conditional and entry.when is None and not is_delete(entry, destination):
             yield (
                 f"requests.{conditional.topic}.when applies to only some writes of {subscription.table.name}, so "
                 "rows that do not match still reach the receiver: use the same `when` and `otherwise` for "

@@ -9,7 +9,8 @@ from relay.model.filter import JsonPath, Junction, Predicate
 from relay.operator.captures.payload_check.evaluation import can_match
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload, derive_payloads
 from relay.rules.matching.topics import matches
-from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, find_template
+from relay.rules.requests.document_api import is_delete_path, is_document_request
+from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, append_path, find_template
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,11 +24,7 @@ class Request:
     template: RequestTemplate
     payload: Payload
     condition: Predicate
-
-    @property
-    def is_delete(self) -> bool:
-        """Whether the request deletes a document."""
-        return is_delete(self.template)
+    is_delete: bool
 
     def is_possible_without(self, path: JsonPath) -> bool:
         """Whether a job can cause this request although its payload lacks `path`."""
@@ -85,7 +82,7 @@ class Subscription:
                 condition = Junction("all", (self.filter_for(payload), branch))
                 if can_match(condition, payload):
                     name = "requests (the default POST)" if entry is DEFAULT_TEMPLATE else f"requests.{key}"
-                    yield Request(name, template, payload, condition)
+                    yield Request(name, template, payload, condition, is_delete(template, self.destination))
 
 
 def find_subscriptions(destination: Destination, tables: Sequence[CapturedTable]) -> list[Subscription]:
@@ -104,9 +101,14 @@ def has_other_topics(destination: Destination, subscriptions: Sequence[Subscript
     )
 
 
-def is_delete(template: RequestTemplate) -> bool:
-    """Whether a request deletes a document. Some APIs use a POST to a path such as `/delete-batch`."""
-    return template.method == "DELETE" or (template.body is not None and "delete" in template.path.lower())
+def is_delete(template: RequestTemplate, destination: Destination) -> bool:
+    """Whether a request evidently deletes a document. Some document stores use a POST to a path such as `/delete`."""
+    if template.method == "DELETE":
+        return True
+    if template.body is None or not is_delete_path(template.path):
+        return False
+    branches = (branch for entry in destination.requests for branch in entry.branches.values())
+    return any(is_document_request(each.method, append_path(destination.url, each.path)) for each in branches)
 
 
 def is_table_pattern(pattern: str, table: CapturedTable) -> bool:
