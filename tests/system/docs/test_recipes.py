@@ -3,6 +3,7 @@
 import json
 import textwrap
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from cloudevents.core.bindings.http import HTTPMessage, from_http_event
@@ -36,16 +37,21 @@ CHATS = ["slack", "teams", "discord"]
 
 
 @pytest.fixture
-def configured(tmp_path):
+def all_configured(tmp_path):
     def read(text):
         file = tmp_path / "relay.yaml"
         file.write_text(text)
         urls = dict.fromkeys(("SLACK_URL", "TEAMS_URL", "DISCORD_URL"), "https://chat.example/secret")
         settings = load(file, {"RELAY_DATABASE_DSN": "dbname=app", "PAGERDUTY_KEY": ROUTING_KEY, **urls})
         assert warnings(settings) == []
-        return settings.resolved_destinations()[0]
+        return settings.resolved_destinations()
 
     return read
+
+
+@pytest.fixture
+def configured(all_configured):
+    return lambda text: all_configured(text)[0]
 
 
 @pytest.fixture
@@ -62,12 +68,15 @@ async def send(receiver):
 
 
 @pytest.fixture
-def bodies(configured, send):
+def bodies(all_configured, send):
     """Returns a function that renders each event that a recipe subscribes to, with maximum-length values."""
 
     async def sent(recipe, database=LONGEST_NAME):
-        destination, found = configured(snippet(EVENTS, recipe)), {}
-        for topic in (topic for topic in EVENT_TOPICS if matches(destination.topics, topic)):
+        destinations, found = all_configured(snippet(EVENTS, recipe)), {}
+        for topic, destination in product(EVENT_TOPICS, destinations):
+            if not matches(destination.topics, topic):
+                continue
+            assert topic not in found
             example = next(example_events(topic)).payload
             data = {key: LONGEST_DATA.get(key, value) for key, value in example["data"].items()}
             if topic == "relay.destination.paused":
@@ -112,6 +121,15 @@ async def test_discord_recipe_disables_mentions_and_stays_within_2000_characters
 @pytest.mark.parametrize("recipe", CHATS)
 async def test_chat_recipe_subscribes_only_to_alerts(bodies, recipe):
     assert {topic.split(".")[1] for topic in await bodies(recipe)} == {"job", "destination", "entity"}
+
+
+@pytest.mark.parametrize("topic", ["relay.job.dead", "relay.entity.blocked"])
+@pytest.mark.parametrize("recipe", CHATS)
+def test_chat_recipe_coalesces_each_frequent_topic_in_a_queue_of_its_own(all_configured, recipe, topic):
+    """Another topic in the same queue would prevent coalescing, and would wait for the shared rate limit."""
+    [destination] = [each for each in all_configured(snippet(EVENTS, recipe)) if matches(each.topics, topic)]
+    assert [each for each in EVENT_TOPICS if matches(destination.topics, each)] == [topic]
+    assert matches(destination.latest_only, topic)
 
 
 @pytest.mark.parametrize("recipe", CHATS)

@@ -70,6 +70,12 @@ async def test_missing_template_value_causes_dead_letters_that_can_be_redriven_a
     assert [each.body for each in receiver.arrivals] == [b'{"text":"hello"}'] * 20
 
 
+def documented_recipe(name, receiver):
+    """Returns the destinations of an alert recipe, which all post to the path `/NAME`."""
+    recipe = yaml.safe_load(snippet("docs/operate/events.md", name))["destinations"]
+    return {key: {**each, "secrets": [], "url": receiver.url(f"/{name}")} for key, each in recipe.items()}
+
+
 async def test_documented_chat_and_pager_recipes_deliver_a_dead_letter_notification(installation, connection, receiver):
     async def refuse_billing(arrival):
         return web.Response(status=422 if arrival.path == "/billing" else 204)
@@ -77,11 +83,10 @@ async def test_documented_chat_and_pager_recipes_deliver_a_dead_letter_notificat
     receiver.answer = refuse_billing
     installation.environment["PAGERDUTY_KEY"] = "r" * 32
     services = ("slack", "teams", "discord", "pagerduty")
-    destinations = {"billing": {"topics": ["paid"], "permanent_statuses": [422]}}
+    destinations = {"billing": {"url": receiver.url("/billing"), "topics": ["paid"], "permanent_statuses": [422]}}
     for name in services:
-        recipe = yaml.safe_load(snippet("docs/operate/events.md", name))["destinations"][name]
-        destinations[name] = {**recipe, "secrets": []}
-    installation.configure({name: {**each, "url": receiver.url(f"/{name}")} for name, each in destinations.items()})
+        destinations |= documented_recipe(name, receiver)
+    installation.configure(destinations)
     await installation.command("sync")
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('paid', '{}')")
     await installation.start()
@@ -106,9 +111,8 @@ async def test_chat_recipe_coalesces_a_burst_of_dead_letters_ahead_of_the_next_a
         return [each.headers["Relay-Topic"] for each in arrivals if each.path == "/slack"]
 
     receiver.answer = reject_billing
-    slack = yaml.safe_load(snippet("docs/operate/events.md", "slack"))["destinations"]["slack"]
-    destinations = {"billing": {"topics": ["paid"], "permanent_statuses": [422]}, "slack": {**slack, "secrets": []}}
-    installation.configure({name: {**each, "url": receiver.url(f"/{name}")} for name, each in destinations.items()})
+    billing = {"url": receiver.url("/billing"), "topics": ["paid"], "permanent_statuses": [422]}
+    installation.configure({"billing": billing, **documented_recipe("slack", receiver)})
     await installation.command("sync")
     await installation.start()
     for _ in range(40):
