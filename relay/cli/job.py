@@ -222,6 +222,8 @@ def _page_notices(page: JobPage, selection: Selection, *, has_payload_filter: bo
         )
     if has_payload_filter:
         yield f"{pluralize(page.payloads, 'payload')} examined"
+    if page.unsearched_notice:
+        yield page.unsearched_notice
     if page.cursor is not None:
         reason = "more jobs match" if page.complete else "not all jobs were examined"
         database = f"--database {name} " if (name := OUTPUT_CONTEXT.get().database) else ""

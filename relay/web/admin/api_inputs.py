@@ -72,7 +72,8 @@ class JobListParams(_Filters, _Status):
     this id is returned. Use `/v1/jobs/{id}` for that."""
     payload: str = ""
     """A JSON path of PostgreSQL whose first result in the payload is neither false nor null, such as `$.customer.id ==
-    42`. Needs `since`. One request examines at most 1,000 payloads."""
+    42`. Needs `since`. One request examines at most 1,000 payloads. `unsearched` in the response counts the jobs
+    that could not be searched."""
     discard_reason: Annotated[str, choices(ALL_REASONS)] = ""
     """Only jobs that were discarded for this reason."""
     due: Annotated[str, choices(DUE_FILTERS)] = ""

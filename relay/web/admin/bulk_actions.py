@@ -41,11 +41,14 @@ class ChangePages(Pages):
         query = request.query_params
         filters, destination, without_endpoints = get_filters(query, JOB_FILTERS), None, False
         continuation: dict[str, str] = {}
+        unsearched_notice = None
         if query.get("all") == "1":
             reject_unknown(query, _preview_parameters(verb))
             if "id" in query:
                 raise HTTPException(400, "id and all cannot be combined")
-            ids, continuation = await self._service.matching_job_ids(verb, filters, session.role, start=query)
+            ids, continuation, unsearched_notice = await self._service.matching_job_ids(
+                verb, filters, session.role, start=query
+            )
             without_endpoints = self._service.has_endpoints and action_excludes_endpoints(verb, filters)
         elif not (ids := parse_ids(query.getlist("id"))):
             reject_unknown(query, _preview_parameters(verb))
@@ -70,6 +73,7 @@ class ChangePages(Pages):
             more=bool(continuation) or report.matched >= MAX_BULK_JOBS,
             next_query=urlencode({**query, **continuation}) if continuation else None,
             without_endpoints=without_endpoints,
+            unsearched_notice=unsearched_notice,
             report=report,
             message=report_text(report),
         )

@@ -242,19 +242,20 @@ class AdminService:
 
     async def matching_job_ids(
         self, verb: BulkActionName, filters: Mapping[str, str], role: Role | None, *, start: Mapping[str, str]
-    ) -> tuple[list[int], dict[str, str]]:
+    ) -> tuple[list[int], dict[str, str], str | None]:
         """Returns up to MAX_BULK_JOBS matching job ids for a bulk action, and the query parameters for the next batch.
 
         The search is bounded, and continues from the `after` or `cursor` parameter in `start`. The returned parameters
         are empty if the search is complete. Dead letters of endpoints are included only if the filters name a tenant or
-        an endpoint. Raises RelayError for `ep.*` without a tenant.
+        an endpoint. The last value is the notice about payloads that could not be searched, if any. Raises RelayError
+        for `ep.*` without a tenant.
         """
         selection = parse_selection(filters)
         selection.reject_all_endpoints()
         if BULK_ACTIONS[verb].bulk_class is DeadLetters:
             letters = await self.dead_letters(selection, after=parse_position(start), limit=MAX_BULK_JOBS)
             after = format_position(letters.after)
-            return [job.id for job in letters.jobs], {"after": after} if after else {}
+            return [job.id for job in letters.jobs], {"after": after} if after else {}, None
         without_endpoints = action_excludes_endpoints(verb, filters)
         page = await self.jobs(
             filters,
@@ -264,7 +265,7 @@ class AdminService:
             without_endpoints=without_endpoints,
             max_batches=MAX_BATCHES,
         )
-        return [job.id for job in page.jobs], {"cursor": page.cursor} if page.cursor else {}
+        return [job.id for job in page.jobs], {"cursor": page.cursor} if page.cursor else {}, page.unsearched_notice
 
     async def jobs(
         self,

@@ -339,7 +339,9 @@ CASES = {
     "stored_responses": Case("stored_responses", one_of_each),
     "health_read": Case("health_read", one_of_each_failed),
     "job_results": Case("job_results", one_of_each),
-    "payload_matches": Case("payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1"}),
+    "payload_matches": Case(
+        "payload_matches", lambda planner: {**one_of_each(planner), "path": "$.a == 1", "replace_escapes": True}
+    ),
     "erase_attempts": Case("erase_attempts", one_of_each),
     "job_lane_status": Case("job_lane_status", one_blocked),
     "discard": Case("discard", discard_one),

@@ -269,3 +269,15 @@ async def test_audit_log_api_sets_the_more_flag_when_the_list_is_truncated(
         for more in (False, True):
             await connection.execute(record)
             assert (await program.get("/admin/api/v1/operations")).json()["more"] is more
+
+
+async def test_payload_search_names_the_jobs_that_it_could_not_search(
+    admin: httpx.AsyncClient, connection: Connection
+) -> None:
+    [job_id] = await column(
+        connection,
+        "INSERT INTO outbox.job (destination, topic, payload) VALUES ('billing', 'a', '1e999999') RETURNING id",
+    )
+    query = urlencode({"since": "1h", "payload": "$ > 0"})
+    for path in (f"/admin/jobs?{query}", f"/admin/jobs/erase?all=1&{query}"):
+        assert re.search(rf"1 job could not be searched[^<]*: {job_id}\b", content(await admin.get(path)))

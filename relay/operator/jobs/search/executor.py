@@ -15,6 +15,7 @@ from relay.operator.jobs.search.query import DueFilter
 from relay.operator.progress import ProgressCallback, no_progress
 
 BATCH_SIZE = 5_000
+MAX_UNSEARCHED_IDS = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,9 @@ class Search:
         self._batches = 0
         self._has_fallen_back = False
         self.payloads_examined = 0
+        #: The number of examined jobs whose payload could not be searched, and the ids of the first ones.
+        self.unsearched = 0
+        self.unsearched_ids = list[int]()
 
     @property
     def cursor(self) -> Cursor | None:
@@ -118,9 +122,11 @@ class Search:
             candidates = min(candidates, self._budget.max_payloads - self.payloads_examined)
         while True:
             batch = await self._read(scan, candidates)
-            ids = await matching_payloads(self._database, batch.ids, scan.query.payload)
+            ids, unsearched_ids = await matching_payloads(self._database, batch.ids, scan.query.payload)
             if len(ids) <= limit:
                 self.payloads_examined += len(batch.ids)
+                self.unsearched += len(unsearched_ids)
+                self.unsearched_ids = (self.unsearched_ids + unsearched_ids)[:MAX_UNSEARCHED_IDS]
                 return _Batch(ids, batch.after)
             # There are more matches than `limit`. Rescan up to the first extra match, to get the cursor position at
             # which the page ends.

@@ -26,6 +26,7 @@ from relay.operator.jobs.search.plan import (
 from relay.operator.jobs.search.query import STATUSES, WAITING, JobQuery
 from relay.operator.jobs.selection import Selection, resolve_range
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
+from relay.text.counts import pluralize
 from relay.text.times import TimeRange
 
 BATCH_SIZE = 10_000
@@ -40,6 +41,7 @@ DEAD_BATCHES = 2
 #: The maximum length of `JobPage.open_jobs`.
 MAX_OPEN_JOBS = 100
 _NEWEST_BATCHES = 100
+_MAX_NAMED_IDS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +74,8 @@ class JobPage:
     """One page of the selected jobs. `cursor` points to the next page, and is None on the last page.
 
     If `complete` is false, the search stopped early to limit its cost, and the next page continues it. `payloads` is
-    the number of payloads examined. `range` is None unless `since` or `until` was given.
+    the number of payloads examined. `unsearched` of them could not be searched and may match, such as binary bodies;
+    `unsearched_ids` lists the first 100. `range` is None unless `since` or `until` was given.
 
     When an entity's jobs are listed without a status filter, the first page also has `open_jobs`: up to 100 unfinished
     or dead jobs that would otherwise appear only on later pages, newest first.
@@ -84,6 +87,20 @@ class JobPage:
     payloads: int = 0
     range: TimeRange | None = None
     open_jobs: list[ListedJob] = field(default_factory=list)
+    unsearched: int = 0
+    unsearched_ids: list[int] = field(default_factory=list)
+
+    @property
+    def unsearched_notice(self) -> str | None:
+        """The message that names the jobs whose payload could not be searched, if any."""
+        if not self.unsearched:
+            return None
+        ids = ", ".join(map(str, self.unsearched_ids[:_MAX_NAMED_IDS]))
+        more = f" and {self.unsearched - _MAX_NAMED_IDS:,} more" if self.unsearched > _MAX_NAMED_IDS else ""
+        return (
+            f"{pluralize(self.unsearched, 'job')} could not be searched and may match (a binary body, or JSON on "
+            f"which PostgreSQL cannot evaluate the path): {ids}{more}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +142,15 @@ async def list_jobs(
         jobs = jobs + await _load_listed_jobs(database, query, ids)
         next_cursor = search.cursor._replace(boundary_id=facts.boundary_id).encode() if search.cursor else None
         complete = len(jobs) == limit or next_cursor is None
-        page = JobPage(jobs, complete, next_cursor, search.payloads_examined, time_range)
+        page = JobPage(
+            jobs,
+            complete,
+            next_cursor,
+            search.payloads_examined,
+            time_range,
+            unsearched=search.unsearched,
+            unsearched_ids=search.unsearched_ids,
+        )
         if complete or not search.can_continue:
             return page
         on_partial_page(page)

@@ -99,6 +99,7 @@ async function continueSearch(notice) {
       if (!matches(document).length) document.querySelector("form.jobs").replaceWith(page.querySelector("form.jobs"));
       else if (found.length && headings(page) !== headings(document)) break;
       else document.getElementById("jobs").append(...found);
+      document.querySelector("form.jobs").before(...page.querySelectorAll("[data-unsearched]"));
       document.querySelector("nav.pages").replaceWith(page.querySelector("nav.pages"));
       if (!page.getElementById("search")) break;
       done += Number(page.getElementById("search").dataset.done);
