@@ -13,10 +13,10 @@ from relay.cli.job_output import dead_groups_text, dead_letter_text, dead_letter
 from relay.cli.lists import ListResult, limit_notices, print_list
 from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
-    BULK_OPTIONS,
     JOB_ID,
     LIMIT,
     add_options,
+    bulk_options,
     discard_reason_option,
     error_option,
     filter_options,
@@ -49,7 +49,7 @@ _CHANGE_OPTIONS = (
     click.option(
         "--all", "everything", is_flag=True, help="Select all dead letters, excluding those for customer endpoints."
     ),
-    *BULK_OPTIONS,
+    *bulk_options("in the order described above"),
 )
 
 
@@ -157,8 +157,11 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
 async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> int:
     """Requeue dead letters for delivery.
 
-    Each job keeps its idempotency key and gets a full set of new attempts. Jobs are requeued in order of destination
-    and id. Filters and --all exclude customer endpoints unless you select them with --tenant or --destination.
+    Each job keeps its idempotency key and gets a full set of new attempts. Filters and --all exclude customer
+    endpoints unless you select them with --tenant or --destination.
+
+    --limit selects jobs by destination and id, as `relay dead list` shows them, or the oldest first (by id) with
+    --discard-reason. Rejected jobs count toward the limit.
 
     To preserve ordering, a job is rejected if later jobs for the same entity may already have been delivered. Pass
     --force to send it anyway, with the Relay-Redrive: true header.
@@ -186,8 +189,10 @@ async def redrive(context: click.Context, /, *, force: bool, **options: Any) -> 
 async def discard(context: click.Context, /, **options: Any) -> int:
     """Discard dead letters without delivering them.
 
-    Discarding a dead letter unblocks later jobs for the same entity. Jobs are discarded in order of destination and id.
-    Filters and --all exclude customer endpoints unless you select them with --tenant or --destination.
+    Discarding a dead letter unblocks later jobs for the same entity. Filters and --all exclude customer endpoints
+    unless you select them with --tenant or --destination.
+
+    --limit selects jobs by destination and id, as `relay dead list` shows them.
 
     \b
     Example: relay dead discard 4711 4712 --why "orders were withdrawn"

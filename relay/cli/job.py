@@ -14,9 +14,9 @@ from relay.cli.job_output import job_text, jobs_text, scope_job_commands
 from relay.cli.lists import IncrementalPrinter, ListResult, print_list, print_results
 from relay.cli.multidb.targets import select_database, targets_all
 from relay.cli.options import (
-    BULK_OPTIONS,
     JOB_ID,
     add_options,
+    bulk_options,
     discard_reason_option,
     error_option,
     filter_options,
@@ -136,9 +136,13 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
     Matches are printed as they are found, until --limit is reached or all jobs have been scanned. Press Ctrl-C to stop
     the search. If there may be more matches, a --cursor value for the next page is printed to standard error.
 
-    With --status, the sort order changes: pending jobs are listed in the order that replicas claim them, and other jobs
-    by destination, entity and id. With both --destination and --entity, pending jobs are listed by id. With --tenant
-    and no specific destination, pending, blocked and unrouted jobs are listed newest first if endpoints are enabled.
+    With --status, only done and discarded jobs are listed newest first. Pending jobs are listed in the order that
+    replicas claim them, blocked and waiting jobs by destination, entity and id, dead jobs by destination and id, and
+    running and unrouted jobs oldest first. With both --destination and --entity, pending jobs are listed by id. With
+    --tenant and no specific destination, pending, blocked, waiting and unrouted jobs are listed newest first if
+    endpoints are enabled.
+
+    Bulk commands have their own order, so their --limit can select other jobs than this list shows.
 
     To list the jobs for all customer endpoints, pass --destination 'ep.*'. With multiple databases, --limit applies per
     database.
@@ -234,7 +238,7 @@ def _page_notices(page: JobPage, selection: Selection, *, has_payload_filter: bo
 @add_options(ids_argument, tenant_option, *filter_options("inserted"), error_option)
 @click.option("--all", "everything", is_flag=True, help="Select all jobs that are waiting for a retry.")
 @click.option("--reset-attempts", is_flag=True, help="Also give each job a full set of new attempts.")
-@add_options(*BULK_OPTIONS)
+@add_options(*bulk_options("in the order described above"))
 @json_option
 @async_command
 async def retry(context: click.Context, /, *, reset_attempts: bool, **options: Any) -> int:
@@ -246,6 +250,10 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
     If a destination's circuit breaker is open, also run `relay resume --now`. Failing customer endpoints need no extra
     step: they are tried immediately, even if the selected jobs were already due. To retry dead letters, use `relay dead
     redrive`.
+
+    --limit selects jobs by destination, priority and retry time, after any due jobs of failing endpoints. With
+    --entity, it selects by destination and id. With --tenant, it selects the oldest first (by id) if endpoints are
+    enabled. `relay job list` can have a different order, so pass IDs to retry the jobs that it shows.
 
     \b
     Example: relay job retry --destination billing --dry-run
@@ -261,7 +269,7 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
 @click.option(
     "--unrouted", is_flag=True, help="Select jobs that have no subscriber, instead of pending and blocked jobs."
 )
-@add_options(*BULK_OPTIONS)
+@add_options(*bulk_options("in the order described above"))
 @json_option
 @async_command
 async def cancel(
@@ -278,8 +286,11 @@ async def cancel(
     """Cancel jobs so that they are not delivered.
 
     Pass an ID to cancel one pending, blocked, dead or unrouted job. Use filters to cancel all matching pending and
-    blocked jobs, in order of destination and entity. A running job cannot be cancelled because its request is already
-    in flight.
+    blocked jobs. A running job cannot be cancelled because its request is already in flight.
+
+    --limit selects jobs by destination, entity and id, and then jobs without an entity in the order that replicas claim
+    them. It selects the oldest first (by id) with --unrouted, or with --tenant if endpoints are enabled. `relay job
+    list` can have a different order, so pass an ID to cancel a job that it shows.
 
     A cancelled job has the status `discarded` until retention deletes it. Delivery continues with the next job for the
     same entity.
@@ -305,7 +316,7 @@ async def cancel(
 @click.option("--entity", "entity_key", metavar="KEY", callback=not_blank, help="Select all jobs with this entity key.")
 @click.option("--idempotency-key", metavar="KEY", callback=not_blank, help="Select all jobs with this idempotency key.")
 @click.option("--discard", is_flag=True, help="Also discard and erase undelivered jobs, and delete matching timers.")
-@add_options(*BULK_OPTIONS)
+@add_options(*bulk_options("oldest first (by id)"))
 @json_option
 @async_command
 async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> int:
@@ -315,6 +326,8 @@ async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> 
     timestamps and trace ids are kept. Erased jobs are discarded and can never be sent again.
 
     The --why option is required. Selecting jobs by key instead of by ID can scan the entire table, in batches.
+
+    Rejected jobs count toward --limit, and so do erased jobs, which still match --idempotency-key. Timers do not count.
 
     \b
     Example: relay job erase --entity customer-42 --why "request 17" --dry-run

@@ -145,8 +145,12 @@ def filter_options(event: str) -> tuple[Option, ...]:
     )
 
 
-BULK_OPTIONS = (
-    click.option("--limit", type=LIMIT, help="Maximum number of jobs to select."),
+def bulk_options(selected: str) -> tuple[Option, ...]:
+    """Returns the options of a bulk command. `selected` tells which jobs --limit selects."""
+    return (click.option("--limit", type=LIMIT, help=f"Maximum number of jobs to select, {selected}."), *_BULK_OPTIONS)
+
+
+_BULK_OPTIONS = (
     click.option(
         "--rate",
         "rate_per_s",

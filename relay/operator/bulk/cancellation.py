@@ -27,7 +27,7 @@ class WaitingJobs(BulkOperation):
         """Cancels the selected jobs, except running ones, and unblocks their entities' next jobs in one transaction.
 
         Jobs with an entity key are cancelled first, ordered by destination, entity key and id, followed by jobs without
-        an entity key. A selection by tenant or of unrouted jobs is cancelled in id order.
+        an entity key. Unrouted jobs are cancelled in id order, and so are a tenant's jobs if job_tenant exists.
         """
         report = Report("cancel", options.get("dry_run", False))
         pinned = await self.pin(selection)

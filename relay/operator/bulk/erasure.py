@@ -47,7 +47,10 @@ class Erasure(BulkOperation):
         await self._apply(selection, report, partial(filter_erasable, discard=discard), change_batch, options)
         self.stopped_at_limit = not selection.ids and report.matched == selection.limit
         if self.stopped_at_limit:
-            report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
+            # Rejected jobs, and erased jobs with this idempotency key, would fill the same limit again.
+            can_repeat = selection.idempotency_key is None and not report.refused
+            advice = "run the command again" if can_repeat else "run the command again with a higher --limit or none"
+            report.reasons.append(f"stopped at --limit, so more jobs may match; {advice}")
         _add_timers(report, timers, discard=discard)
         if report.changed:
             report.reasons.append(_RETAINED_DATA_NOTICE)

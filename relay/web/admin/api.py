@@ -101,22 +101,30 @@ class Api(DatabaseHandlers):
 
     @post("/v1/dead/redrive", "redrive", returns=Report, description=_BULK_DESCRIPTION)
     async def redrive(self, body: inputs.RedriveBody, caller: Caller) -> dict[str, Any]:
-        """Redrive dead letters, or by `ids` jobs that a rule has discarded."""
+        """Redrive dead letters, or by `ids` jobs that a rule has discarded.
+
+        A `destination` selects the lowest ids first.
+        """
         return await self._run_bulk_action("redrive", body, caller)
 
     @post("/v1/dead/discard", "discard", returns=Report, description=_BULK_DESCRIPTION)
     async def discard(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
-        """Discard dead letters."""
+        """Discard dead letters.
+
+        A `destination` selects the lowest ids first.
+        """
         return await self._run_bulk_action("discard", body, caller)
 
     @get("/v1/jobs", "listJobs", returns=JobPage)
     async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> JobPage | dict[str, Any]:
         """Jobs in any status.
 
-        Newest first, or in the order of the index for a `status`: pending jobs as they are claimed, others by
-        destination, entity and id. With a `status` other than done and discarded, the search goes on until the page is
-        full. Otherwise, or with `payload`, one request examines at most 10,000 jobs (2,500 with `error` or `tenant`),
-        or twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty.
+        Newest first, except with some values of `status`: pending jobs as they are claimed, blocked and waiting jobs by
+        destination, entity and id, dead jobs by destination and id, and running and unrouted jobs oldest first. With
+        `tenant` and no specific destination, pending, blocked, waiting and unrouted jobs are newest first if endpoints
+        are enabled. With a `status` other than done and discarded, the search goes on until the page is full.
+        Otherwise, or with `payload`, one request examines at most 10,000 jobs (2,500 with `error` or `tenant`), or
+        twice as many with a time range. If it stops early, `complete` is false, and the page can be short or empty.
         Continue until `cursor` is null. With `entity`, the first page has the older unfinished and dead jobs in
         `open_jobs`.
         """
@@ -142,12 +150,18 @@ class Api(DatabaseHandlers):
 
     @post("/v1/jobs/retry", "retry", returns=Report, description=_BULK_DESCRIPTION)
     async def retry(self, body: inputs.RetryBody, caller: Caller) -> dict[str, Any]:
-        """Make jobs due now that wait for a retry; each keeps its place in its entity's order."""
+        """Make jobs due now that wait for a retry; each keeps its place in its entity's order.
+
+        A `destination` selects jobs by priority and retry time, after the due jobs of a failing endpoint.
+        """
         return await self._run_bulk_action("retry", body, caller)
 
     @post("/v1/jobs/cancel", "cancelMany", returns=Report, description=_BULK_DESCRIPTION)
     async def cancel_many(self, body: inputs.BulkBody, caller: Caller) -> dict[str, Any]:
-        """Cancel pending, blocked or unrouted jobs; they are kept as discarded."""
+        """Cancel pending, blocked or unrouted jobs; they are kept as discarded.
+
+        A `destination` selects jobs by entity and id, and then jobs without an entity as they are claimed.
+        """
         return await self._run_bulk_action("cancel", body, caller)
 
     @post("/v1/jobs/erase", "erase", returns=Report)

@@ -299,3 +299,12 @@ async def test_erase_reports_that_it_stopped_at_the_limit(relay: Relay, insert: 
     for stopped in (True, False):
         result = await relay("job", "erase", "--entity", "ada@example.com", "--limit", "2", *WHY)
         assert ("stopped at --limit" in result.err, result.code) == (stopped, 5 if stopped else 0)
+
+
+async def test_erase_by_idempotency_key_asks_for_a_higher_limit_because_erased_jobs_still_match(
+    relay: Relay, insert: Insert
+) -> None:
+    for destination in ("billing", "search"):
+        await insert(destination, key="event-1", **DONE)
+    result = await relay("job", "erase", "--idempotency-key", "event-1", "--limit", "1", *WHY)
+    assert (result.code, "with a higher --limit" in result.err) == (5, True)
