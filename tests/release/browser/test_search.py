@@ -122,3 +122,14 @@ async def test_search_stops_at_a_full_page_and_the_next_page_skips_no_job(window
         await expect_jobs(page, *range(996, 590, -5))
         await page.get_by_role("link", name="Next page").click()
         await expect(page.locator("#jobs th a").first).to_have_text("586")
+
+
+async def test_payload_search_keeps_the_notice_about_a_job_that_a_later_batch_could_not_search(
+    window: OpenWindow, connection: Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(listing, "PAYLOAD_BATCH_SIZE", 10)
+    await connection.execute("UPDATE outbox.job SET payload = '1e999999' WHERE id = 700")
+    async with window() as page:
+        await page.goto("/admin/jobs?since=1h&payload=$.order")
+        await expect_end(page, "0 shown; search complete.")
+        await expect(page.get_by_text("1 job could not be searched")).to_contain_text(": 700.")
