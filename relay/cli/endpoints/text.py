@@ -101,7 +101,7 @@ def jobs_text(jobs: Sequence[EndpointJob]) -> str:
 
 
 def delivery_test_text(trial: "Trial") -> str:
-    """Formats the result of `relay endpoint test`: the outcome, the start of the response and the request headers."""
+    """Formats the result of `relay endpoint test`: the outcome, the start of the response and the request."""
     prefix = f"{trial.endpoint}, {trial.topic}, after {trial.duration_s:.3f} s"
     if trial.delivered:
         outcome = click.style(f"{prefix}: delivered, status {trial.status}", fg="green")
@@ -109,7 +109,9 @@ def delivery_test_text(trial: "Trial") -> str:
         outcome = click.style(f"{prefix}: not delivered, {printable(trial.error or '')}", fg="red")
     response = [f"response: {printable(trial.response)}"] if trial.response else []
     headers = [printable(f"  {name}: {value}") for name, value in trial.request_headers.items()]
-    return "\n".join([outcome, *response, "request headers:", *headers])
+    note = " (a placeholder, because the topic has no example)" if trial.is_placeholder else ""
+    body = f"request body{note}: {printable(trial.request_body)}"
+    return "\n".join([outcome, *response, "request headers:", *headers, body])
 
 
 def erasure_text(erased: ErasedTenant, *, dry_run: bool) -> str:

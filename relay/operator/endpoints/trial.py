@@ -23,6 +23,7 @@ class Trial:
     `status` is null if there was no response, and `error` is null if the endpoint accepted the event. `response`
     contains up to the first 4 KiB of the response body, with the endpoint's credentials redacted. `request_headers`
     contains the headers that were sent, with the values of the endpoint's custom headers replaced by `[withheld]`.
+    `request_body` is the topic's example, or a placeholder if the topic has no example.
     """
 
     endpoint: str
@@ -34,6 +35,17 @@ class Trial:
     error: str | None
     response: str
     request_headers: dict[str, str]
+    request_body: str
+
+    @property
+    def is_placeholder(self) -> bool:
+        """Whether the topic had no example, so that the body may not match the topic's schema."""
+        return self.request_body == build_body(self.topic, None)
+
+
+def build_body(topic: str, example: str | None) -> str:
+    """Returns the body of a test event for a topic with this example."""
+    return example or json.dumps({"type": topic})
 
 
 async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> Trial:
@@ -66,6 +78,7 @@ async def send_test(scope: TenantScope, name: str, topic: str | None = None) -> 
         error=None if sent.delivered else f"{sent.error_class}: {sent.detail}",
         response=sent.response,
         request_headers=_display_headers(destination, sent.headers, job.body),
+        request_body=job.body.decode(),
     )
 
 
@@ -75,7 +88,7 @@ async def _build_test_job(transaction: Transaction, name: str, topic: str | None
         topic = next((candidate for candidate in examples if set(matching_patterns(candidate)) & set(subscribed)), "")
     if topic not in examples:
         raise InvalidFieldError("topic", "expected a topic from the catalog")
-    return direct_delivery.synthetic_job(name, topic, examples[topic] or json.dumps({"type": topic}))
+    return direct_delivery.synthetic_job(name, topic, build_body(topic, examples[topic]))
 
 
 def _display_headers(destination: Destination, sent: list[tuple[str, str]], body: bytes) -> dict[str, str]:

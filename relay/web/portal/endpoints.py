@@ -1,5 +1,7 @@
 """The portal pages for a customer's endpoints."""
 
+import dataclasses
+
 from starlette.responses import Response
 
 from relay.operator.endpoints import catalog, changes, history, outcomes, retrying, secret_rotation, trial, waiting
@@ -75,10 +77,12 @@ class EndpointPages(Pages):
 
     async def _test_form(self, request: PortalRequest) -> Response:
         endpoint = await self.endpoint(request)
-        topics = [
-            topic.name for topic in await catalog.list_topics(request.pool) if matches(endpoint.topics, topic.name)
-        ]
-        result = result_token.decode(self.keys, request, request.field("result"))
+        examples = {topic.name: topic.example for topic in await catalog.list_topics(request.pool)}
+        topics = [name for name in examples if matches(endpoint.topics, name)]
+        if result := result_token.decode(self.keys, request, request.field("result")):
+            body = trial.build_body(result.topic, examples.get(result.topic))
+            if result_token.digest(body) == request.field("body"):
+                result = dataclasses.replace(result, request_body=body)
         return self.templating.page(request, "test.html", endpoint=endpoint, topics=topics, result=result)
 
     async def _test(self, request: PortalRequest) -> Response:
@@ -87,7 +91,9 @@ class EndpointPages(Pages):
                 self.scope(request), request.path_params["endpoint"], request.field("topic") or None
             )
         return request.redirect(
-            f"/endpoints/{result.endpoint}/test", result=result_token.encode(self.keys, request, result)
+            f"/endpoints/{result.endpoint}/test",
+            result=result_token.encode(self.keys, request, result),
+            body=result_token.digest(result.request_body),
         )
 
     async def _pause(self, request: PortalRequest) -> Response:

@@ -1,9 +1,11 @@
 """Passes a test event's result in a redirect URL, so that reloading the result page does not send another test.
 
-The result is not stored on the server. It is encrypted, and bound to one endpoint and one session.
+The result is not stored on the server. It is encrypted, and bound to one endpoint and one session. The request
+body can be too large for a URL, so the URL has only its digest, and the result page finds the body in the catalog.
 """
 
 import dataclasses
+import hashlib
 import json
 import zlib
 
@@ -20,10 +22,7 @@ def encode(keys: PortalKeys, request: PortalRequest, result: Trial) -> str:
 
     If the token would be too long, truncates the response body and then drops request headers.
     """
-    while (
-        len(data := zlib.compress(json.dumps(dataclasses.asdict(result), ensure_ascii=False).encode()))
-        > _MAX_COMPRESSED_BYTES
-    ):
+    while len(data := _compress(result)) > _MAX_COMPRESSED_BYTES:
         if len(result.response) > 1:
             result = dataclasses.replace(result, response=result.response[: (len(result.response) - 1) * 7 // 8] + "…")
         elif result.request_headers:
@@ -34,9 +33,20 @@ def encode(keys: PortalKeys, request: PortalRequest, result: Trial) -> str:
 
 
 def decode(keys: PortalKeys, request: PortalRequest, text: str) -> Trial | None:
-    """Reverses `encode`. Returns None if `text` is not a token for this endpoint and session."""
+    """Reverses `encode`, except for the body. Returns None if `text` is not a token for this endpoint and session."""
     data = keys.decrypt(_context(request), text)
-    return None if data is None else Trial(**json.loads(zlib.decompress(data)))
+    return None if data is None else Trial(**json.loads(zlib.decompress(data)), request_body="")
+
+
+def digest(body: str) -> str:
+    """Returns a short digest, which shows whether the topic's example has changed since the test."""
+    return hashlib.sha256(body.encode()).hexdigest()[:12]
+
+
+def _compress(result: Trial) -> bytes:
+    fields = dataclasses.asdict(result)
+    del fields["request_body"]
+    return zlib.compress(json.dumps(fields, ensure_ascii=False).encode())
 
 
 def _context(request: PortalRequest) -> str:

@@ -106,3 +106,4 @@ async def test_endpoint_test_command_prints_the_request_headers_with_custom_valu
     )
     assert f"  webhook-id: {receiver.arrivals[0].key}\n" in printed
     assert "  X-Key: [withheld]\n" in printed
+    assert f"{receiver.arrivals[0].body.decode()}\n" in printed
