@@ -65,7 +65,7 @@ def ambiguity_warning(node: ScalarNode, value: ScalarValue, path: KeyPath, text:
     if _BARE_TAG.match(text, start, end):
         return "loses its !, which YAML reads as a tag; put the value in quotes"
     if kind is ValueKind.JSON:
-        return lost_digits_message(node, value) or _type_warning(str(node.value), value, path)
+        return lost_digits_message(str(node.value), value) or _type_warning(str(node.value), value, path)
     return _query_warning(str(node.value), value) if kind is ValueKind.QUERY else None
 
 

@@ -27,6 +27,7 @@ _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 _COLON = re.compile(r"(\s|#.*+)*+:")
 _EXPECTED_SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
 _EXPECTED_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
+EXPECTED_SCHEMA = "expected a JSON Schema, such as {type: object, properties: {...}}"
 
 
 def read_text(path: Path, *, too_large: str = "this is not a relay configuration") -> str:
@@ -52,14 +53,14 @@ def read_text(path: Path, *, too_large: str = "this is not a relay configuration
 
 
 def parse_mapping(
-    file: str, text: str, known_keys: Container[str], *, is_filter: bool = False, expected: str = _EXPECTED_SETTINGS
+    file: str, text: str, known_keys: Container[str], *, is_filter: bool = False, is_schema: bool = False
 ) -> tuple[dict[str, Any], ConfigOrigin]:
     """Parse `text` as a YAML mapping, and return it with its keys' line numbers. Empty text gives an empty mapping.
 
     Raises ConfigError for invalid YAML, a root that is not a mapping, duplicate or non-string keys, unknown tags, and
     excessive alias expansion. Errors quote only keys, because a value may be a secret. Only `known_keys` may appear
-    without a colon. If `is_filter` is true, the text is a payload filter instead of a configuration file. `expected`
-    is the error message for a root that is not a mapping.
+    without a colon. With `is_filter` or `is_schema`, the text is a payload filter or a JSON Schema instead of a
+    configuration file.
     """
     try:
         document = parse(text)
@@ -67,8 +68,9 @@ def parse_mapping(
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, ConfigOrigin(file)
         if not isinstance(node, MappingNode) or node.tag not in _MAP_TAGS:
-            raise InvalidYamlError(_line(node), _EXPECTED_FILTER if is_filter else expected)
-        reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter)
+            expected = _EXPECTED_FILTER if is_filter else EXPECTED_SCHEMA if is_schema else _EXPECTED_SETTINGS
+            raise InvalidYamlError(_line(node), expected)
+        reader = _Reader(text, known_keys, is_yaml_1_1=document.is_yaml_1_1, is_filter=is_filter, is_schema=is_schema)
         content = reader.mapping(node, ())
     except InvalidYamlError as error:
         raise ConfigError(f"{file}:{error.line}: {error.message}") from None
@@ -81,7 +83,9 @@ def parse_mapping(
 class _Reader:
     """Converts nodes to plain values in one pass, following aliases. Fills `lines`, `problems` and `ambiguities`."""
 
-    def __init__(self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool, is_filter: bool) -> None:
+    def __init__(
+        self, text: str, known_keys: Container[str], *, is_yaml_1_1: bool, is_filter: bool, is_schema: bool
+    ) -> None:
         self.lines: dict[KeyPath, int] = {}
         self.problems: list[KeyProblem] = []
         self.ambiguities: list[KeyProblem] = []
@@ -89,6 +93,7 @@ class _Reader:
         self._known_keys = known_keys
         self._is_yaml_1_1 = is_yaml_1_1
         self._is_filter = is_filter
+        self._is_json = is_filter or is_schema
         self._nodes = 0
         self._characters = 0
         # The ids of all nodes visited so far, and of the current node's ancestors (to detect alias cycles).
@@ -146,7 +151,7 @@ class _Reader:
         # If parsing dropped digits from a number, a filter would discard the wrong jobs and a body would send the wrong
         # number, so both report an error. Other settings get at most a warning, so that existing files still load.
         if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (
-            problem := lost_digits_message(node, value)
+            problem := lost_digits_message(str(node.value), value)
         ):
             self.problems.append(KeyProblem(path, problem))
             return None
@@ -158,7 +163,7 @@ class _Reader:
 
         A YAML alias can reuse the scalar in settings that accept different kinds of value, so each kind is checked.
         """
-        kind = ValueKind.JSON if self._is_filter else value_kind(path)
+        kind = ValueKind.JSON if self._is_json else value_kind(path)
         if (id(node), kind) in self._checked or len(self.ambiguities) >= _MAX_AMBIGUITIES:
             return
         self._checked.add((id(node), kind))

@@ -55,9 +55,8 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> ScalarValue:
     raise ValueError(_TAG_MISMATCH)
 
 
-def lost_digits_message(node: ScalarNode, value: ScalarValue) -> str | None:
-    """Return an error message if parsing the scalar as the number `value` dropped leading zeros or lost precision."""
-    text = str(node.value)
+def lost_digits_message(text: str, value: ScalarValue) -> str | None:
+    """Return an error message if parsing `text` as the number `value` dropped leading zeros or lost precision."""
     if type(value) is int and _LEADING_ZERO.match(text):
         return "number with a leading zero; quote it if it is text, or remove the zero"
     if type(value) is float and math.isfinite(value) and _DECIMAL.fullmatch(text):

@@ -1,20 +1,31 @@
 """Validates schemas and payloads with `jsonschema`, an optional dependency that is imported only when it is used."""
 
+import contextlib
 import importlib.util
 import math
 import re
+import signal
+import threading
 from collections.abc import Iterator
 from fractions import Fraction
 from typing import Any
 
-from relay.rules.schemas.bundle import COMPONENTS, TopicSchema
+from relay.rules.schemas.bundle import TopicSchema
+from relay.rules.schemas.traversal import COMPONENTS
 
 INSTALL_HINT = "validating schemas requires a package extra: run pip install '.[schemas]' in a clone of the relay"
 _MAX_MESSAGE_LENGTH = 300
+# The CPU time for validating one payload: a fixed part, and a part that grows with the payload.
+_BASE_LIMIT_S = 2.0
+_LIMIT_S_PER_CHARACTER = 0.0001
 
 
 class CannotValidateError(Exception):
     """The payload may be valid, but the validator cannot tell."""
+
+
+class _TimeLimitExceeded(BaseException):
+    """Not an Exception, so that no handler inside the validator can swallow it."""
 
 
 def is_available() -> bool:
@@ -35,8 +46,17 @@ def validate_schema(schema: TopicSchema) -> None:
 
 def find_mismatch(schema: TopicSchema, payload: object) -> str | None:
     """Returns where and why `payload` does not match `schema`, or None if it does. Raises CannotValidateError."""
+    importlib.import_module("jsonschema")  # the time limit must not interrupt an import
+    root = {"$ref": COMPONENTS + schema.root, "components": {"schemas": schema.components}}
     try:
-        error = _find_error({"$ref": COMPONENTS + schema.root, "components": {"schemas": schema.components}}, payload)
+        limit_s = _BASE_LIMIT_S + len(repr(payload)) * _LIMIT_S_PER_CHARACTER
+        with _limit_cpu_time(limit_s):
+            error = _find_error(root, payload)
+    except _TimeLimitExceeded:
+        raise CannotValidateError(
+            f"validation was stopped after {limit_s:.0f} s; simplify the schema's nested allOf, anyOf and oneOf, or "
+            "its patterns"
+        ) from None
     except re.error as cause:
         raise CannotValidateError(
             f"Python does not support the pattern {cause.pattern!r} ({cause.msg}); rewrite the pattern"
@@ -44,6 +64,25 @@ def find_mismatch(schema: TopicSchema, payload: object) -> str | None:
     except (RecursionError, OverflowError):
         raise CannotValidateError("the payload is nested too deeply, or contains a number that is too large") from None
     return error and f"{error.json_path}: {_shorten(error.message)}"
+
+
+@contextlib.contextmanager
+def _limit_cpu_time(limit_s: float) -> Iterator[None]:
+    """Raises _TimeLimitExceeded in the block. Only a signal can interrupt a regular expression that backtracks."""
+    if not hasattr(signal, "setitimer") or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+
+    def interrupt(*_: object) -> None:
+        raise _TimeLimitExceeded
+
+    previous = signal.signal(signal.SIGVTALRM, interrupt)
+    try:
+        signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous)
 
 
 def _find_error(schema: Any, instance: Any) -> Any:

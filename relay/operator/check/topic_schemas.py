@@ -1,30 +1,63 @@
 """The part of `relay check` that validates each topic's JSON Schema and example."""
 
+from typing import Any, Literal
+
 from relay.config import Settings
 from relay.config.endpoints import schema_validation
-from relay.config.endpoints.schemas import load_schemas
+from relay.config.endpoints.schemas import inspect_schemas
 from relay.config.errors import KeyProblem
 from relay.operator.check_result import CheckResult
+from relay.rules.schemas.bundle import TopicSchema, bundle
 from relay.text.counts import pluralize
 
 _SUBJECT = "topic schemas"
+_NO_EXAMPLE = (
+    'has a schema but no example, so its test events send the placeholder {"type": TOPIC}, which receivers that '
+    "follow the schema may reject; add an example"
+)
 
 
 def check_topic_schemas(settings: Settings) -> list[CheckResult]:
-    """Returns a result for each invalid schema or example, or else a summary. Returns nothing without schemas."""
+    """Returns a result for each mistake in a schema or example, or else a summary. Returns nothing without schemas."""
     topics, describe = settings.endpoints.topics, settings.origin.format_problem
-    schemas, problems = load_schemas(topics)
-    results = [CheckResult(_SUBJECT, "fault", describe(problem)) for problem in problems]
+    report = inspect_schemas(topics)
+    schemas = report.schemas
+    examples = {name: topics[name].example for name in schemas if topics[name].example is not None}
+    missing = [KeyProblem(("endpoints", "topics", name), _NO_EXAMPLE) for name in schemas if name not in examples]
+    results = [CheckResult(_SUBJECT, "fault", describe(problem)) for problem in report.problems]
+    results += [CheckResult(_SUBJECT, "warning", describe(problem)) for problem in report.warnings + missing]
     if schemas and not schema_validation.is_available():
         return [*results, CheckResult(_SUBJECT, "warning", f"not checked, because {schema_validation.INSTALL_HINT}")]
-    examples = {name: topics[name].example for name in schemas if topics[name].example is not None}
     for name, example in examples.items():
-        path = ("endpoints", "topics", name, "example")
-        try:
-            if mismatch := schema_validation.find_mismatch(schemas[name], example):
-                text = f"does not match the schema at {mismatch}; correct the example or the schema"
-                results.append(CheckResult(_SUBJECT, "fault", describe(KeyProblem(path, text))))
-        except schema_validation.CannotValidateError as error:
-            results.append(CheckResult(_SUBJECT, "warning", describe(KeyProblem(path, f"not checked: {error}"))))
+        if outcome := _check_example(schemas[name], report.documents[name], example):
+            level, text = outcome
+            results.append(
+                CheckResult(_SUBJECT, level, describe(KeyProblem(("endpoints", "topics", name, "example"), text)))
+            )
     summary = f"validated {pluralize(len(schemas), 'schema')} and {pluralize(len(examples), 'example')}"
     return results if results or not schemas else [CheckResult(_SUBJECT, "ok", summary)]
+
+
+def _check_example(
+    schema: TopicSchema, document: dict[str, Any], example: object
+) -> tuple[Literal["fault", "warning"], str] | None:
+    try:
+        mismatch = schema_validation.find_mismatch(schema, example)
+    except schema_validation.CannotValidateError as error:
+        return "warning", f"not checked: {error}"
+    if mismatch is None:
+        return None
+    # JSON Schema has no discriminator, so an example that violates nothing else is still valid.
+    if _matches_without_discriminators(document, example):
+        return (
+            "warning",
+            f"matches no variant of the discriminator, at {mismatch}; correct the example or the schema",
+        )
+    return "fault", f"does not match the schema at {mismatch}; correct the example or the schema"
+
+
+def _matches_without_discriminators(document: dict[str, Any], example: object) -> bool:
+    try:
+        return schema_validation.find_mismatch(bundle("", document, set(), use_discriminators=False), example) is None
+    except (ValueError, schema_validation.CannotValidateError):
+        return False

@@ -4,29 +4,25 @@ Inside an OpenAPI document, `#/$defs/item` would refer to the document's root, a
 target of each `$ref` therefore becomes a component. A `$ref` is only ever looked up in the schema itself.
 """
 
+import contextlib
 import graphlib
 import itertools
 import re
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import unquote, urljoin
+from urllib.parse import quote, unquote, urljoin
 
+from relay.rules.schemas.discriminators import DiscriminatorResolver, tag_field
 from relay.rules.schemas.drafts import detect_draft, upgrade
+from relay.rules.schemas.portability import convert_nullable, remove_access_modes, separate_fields
+from relay.rules.schemas.traversal import COMBINATORS, COMPONENTS, as_list, map_subschemas, referenced_name, walk
 
-COMPONENTS = "#/components/schemas/"
-
-# The keywords whose value is a schema or a list of schemas, and those whose value maps names to schemas. Any other
-# value, such as a `default`, is data even if it contains the key `$ref`.
-_COMBINATORS = ("allOf", "anyOf", "oneOf", "not", "if", "then", "else")
-_SUBSCHEMAS = {
-    *_COMBINATORS,
-    *("items", "prefixItems", "additionalItems", "unevaluatedItems", "contains", "contentSchema"),
-    *("additionalProperties", "unevaluatedProperties", "propertyNames"),
-}
-_SCHEMA_MAPS = {"properties", "patternProperties", "dependentSchemas", "dependencies", "$defs", "definitions"}
 # Customers see neither comments nor unused definitions, which may describe internal topics.
 _OMITTED = {"$schema", "$id", "$anchor", "$dynamicAnchor", "$comment", "$defs", "definitions", "components"}
+# The rest of an OpenAPI document to which a `$ref` was added. It describes the sender's own API.
+_DOCUMENT_KEYS = {"openapi", "info", "servers", "paths", "webhooks", "security", "tags", "externalDocs"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,11 +46,13 @@ def unique_name(text: str, taken: set[str]) -> str:
     return name
 
 
-def bundle(topic: str, schema: dict[str, Any], taken: set[str]) -> TopicSchema:
+def bundle(topic: str, schema: dict[str, Any], taken: set[str], *, use_discriminators: bool = True) -> TopicSchema:
     """Converts `schema`, avoiding the component names in `taken`. Raises ValueError for an unusable `$ref` or draft."""
-    if {"type", "properties", "items", "enum", "const", "$ref", *_COMBINATORS}.isdisjoint(schema):
+    if "openapi" in schema:
+        schema = {key: value for key, value in schema.items() if key not in _DOCUMENT_KEYS}
+    if {"type", "properties", "items", "enum", "const", "$ref", *COMBINATORS}.isdisjoint(schema):
         raise ValueError("describes no payload; write a JSON Schema, such as {type: object, properties: {...}}")
-    result = _Bundler(schema, unique_name(topic, taken), taken).run()
+    result = _Bundler(schema, unique_name(topic, taken), taken).run(use_discriminators=use_discriminators)
     try:
         graph = {name: set(_direct_references(component)) for name, component in result.components.items()}
         graphlib.TopologicalSorter(graph).prepare()
@@ -75,12 +73,52 @@ class _Bundler:
         self._names = {id(schema): root}
         self._pending: list[Any] = [schema]
         self._index(schema, "")
+        self._root_base = self._bases[id(schema)]
+        definitions = list(_find_definitions(schema))
+        self._definitions = [(name, definition) for name, _, definition in definitions]
+        self._definition_links = {name: link for name, link, _ in definitions}
 
-    def run(self) -> TopicSchema:
+    def run(self, *, use_discriminators: bool) -> TopicSchema:
+        components = self._result.components
+        self._convert_pending()
+        if use_discriminators and any(map(tag_field, walk(*components.values()))):
+            while self._link_subtypes():
+                self._convert_pending()
+            names = {self._names[id(each)]: name for name, each in self._definitions if id(each) in self._names}
+            DiscriminatorResolver(components, names, self._derive_name).run()
+        remove_access_modes(components)
+        for node in walk(*components.values()):
+            separate_fields(node)
+            if not (use_discriminators and tag_field(node)):
+                node.pop("discriminator", None)
+        _remove_unused(self._result)
+        return self._result
+
+    def _convert_pending(self) -> None:
         while self._pending:
             schema = self._pending.pop()
             self._result.components[self._names[id(schema)]] = self._convert(schema)
-        return self._result
+
+    def _link_subtypes(self) -> bool:
+        """Adds the definitions that inherit a discriminator, which selects them without a `$ref`. False if none."""
+        children = defaultdict[int, list[tuple[str, Any]]](list)
+        for name, definition in self._definitions:
+            for member in as_list(definition.get("allOf")):
+                with contextlib.suppress(ValueError):  # an unused definition may be broken
+                    if isinstance(member, dict) and "$ref" in member:
+                        parent = self._find(member["$ref"], self._bases.get(id(definition), self._root_base))
+                        children[id(parent)].append((name, definition))
+        stack = [key for key, name in self._names.items() if tag_field(self._result.components[name])]
+        while stack:
+            for name, definition in children.pop(stack.pop(), []):
+                self._add(definition, name, self._definition_links[name], self._root_base)
+                stack.append(id(definition))
+        return bool(self._pending)
+
+    def _derive_name(self, component: str, suffix: str) -> str:
+        name = unique_name(f"{component} {suffix}", self._taken)
+        self._result.locations[name] = self._result.locations[component]
+        return name
 
     def _index(self, schema: Any, base: str) -> None:
         if not isinstance(schema, dict) or id(schema) in self._bases:
@@ -94,7 +132,7 @@ class _Bundler:
         if isinstance(name := schema.get("$anchor", schema.get("$dynamicAnchor")), str):
             self._targets[base, name] = schema
         self._bases[id(schema)] = base
-        _map_subschemas(schema, lambda child: self._index(child, base))
+        map_subschemas(schema, lambda child: self._index(child, base))
 
     def _convert(self, schema: Any) -> Any:
         if not isinstance(schema, dict):
@@ -102,17 +140,42 @@ class _Bundler:
         if keywords := schema.keys() & {"$dynamicRef", "$recursiveRef"}:
             raise ValueError(f"{min(keywords)} is not supported; use $ref")
         kept = {key: value for key, value in upgrade(schema, self._draft).items() if key not in _OMITTED}
-        result, base = _map_subschemas(kept, self._convert), self._bases[id(schema)]
+        result, base = map_subschemas(kept, self._convert), self._bases[id(schema)]
         if "$ref" in result:
-            result["$ref"] = self._link(str(result["$ref"]), base)
-        match result.get("discriminator"):  # an OpenAPI keyword, which Pydantic writes for tagged unions
+            result["$ref"] = self._link(result["$ref"], base)
+        match result.get("discriminator"):
             case {"mapping": dict(mapping)}:
-                links = {tag: self._link(str(reference), base) for tag, reference in mapping.items()}
+                # For a nested union, Pydantic writes a schema in place of the reference.
+                links = {tag: self._link_tag(to, base) for tag, to in mapping.items() if not isinstance(to, dict)}
                 result["discriminator"] = {**result["discriminator"], "mapping": links}
-        return result
+        separate_fields(result)
+        return convert_nullable(result)
 
-    def _link(self, reference: str, base: str) -> str:
+    def _link_tag(self, target: Any, base: str) -> str:
+        """Like `_link`, for a value in a discriminator's mapping, which may also be the name of a definition."""
+        if isinstance(target, str) and target in self._definition_links:
+            return self._link(self._definition_links[target], self._root_base)
+        return self._link(target, base)
+
+    def _link(self, reference: Any, base: str) -> str:
         """Makes the target of `reference` a component, and returns the new reference."""
+        target = self._find(reference, base)
+        uri, fragment = _split_uri(base, reference)
+        return COMPONENTS + self._add(target, (fragment or uri).rpartition("/")[2], reference, uri)
+
+    def _add(self, target: Any, label: str, location: str, base: str) -> str:
+        if id(target) not in self._names:
+            name = unique_name(f"{self._result.root} {label}", self._taken)
+            self._names[id(target)], self._result.locations[name] = name, location
+            self._index(target, base)
+            self._pending.append(target)
+        return self._names[id(target)]
+
+    def _find(self, reference: Any, base: str) -> Any:
+        if not isinstance(reference, str):
+            raise ValueError(  # noqa: TRY004 - reported like any other mistake in the schema
+                'a reference is empty or not text; in YAML, # starts a comment, so write it in quotes: "#/$defs/item"'
+            )
         uri, fragment = _split_uri(base, reference)
         if (uri, "") not in self._targets:
             raise ValueError(
@@ -126,27 +189,34 @@ class _Bundler:
             target = children.get(step.replace("~1", "/").replace("~0", "~")) if isinstance(children, dict) else None
         if not isinstance(target, dict | bool):
             raise ValueError(f"$ref {reference!r} matches no schema; correct it, or add the definition")  # noqa: TRY004
-        if id(target) not in self._names:
-            name = unique_name(f"{self._result.root} {(fragment or uri).rpartition('/')[2]}", self._taken)
-            self._names[id(target)], self._result.locations[name] = name, reference
-            self._index(target, uri)
-            self._pending.append(target)
-        return COMPONENTS + self._names[id(target)]
+        return target
+
+
+def _find_definitions(schema: dict[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
+    """Yields the name, the reference and the schema of each named definition."""
+    for path in ("definitions", "$defs", "components/schemas"):
+        section: Any = schema
+        for key in path.split("/"):
+            section = section.get(key) if isinstance(section, dict) else None
+        for name, definition in section.items() if isinstance(section, dict) else ():
+            if isinstance(definition, dict):
+                yield name, f"#/{path}/{quote(name.replace('~', '~0').replace('/', '~1'))}", definition
+
+
+def _remove_unused(schema: TopicSchema) -> None:
+    """Removes the components that only a discriminator referred to, such as the other subtypes of a base."""
+    used, stack = {""}, [schema.root]
+    while stack:
+        if (name := stack.pop()) not in used:
+            used.add(name)
+            stack += map(referenced_name, walk(schema.components[name]))
+    for name in schema.components.keys() - used:
+        del schema.components[name]
 
 
 def _split_uri(base: str, reference: str) -> tuple[str, str]:
     uri, _, fragment = reference.partition("#")
     return urljoin(base, uri), unquote(fragment)
-
-
-def _map_subschemas(schema: dict[str, Any], function: Callable[[Any], Any]) -> dict[str, Any]:
-    result = dict(schema)
-    for key, value in schema.items():
-        if key in _SUBSCHEMAS:
-            result[key] = list(map(function, value)) if isinstance(value, list) else function(value)
-        elif key in _SCHEMA_MAPS and isinstance(value, dict):
-            result[key] = {name: function(child) for name, child in value.items()}
-    return result
 
 
 def _direct_references(schema: Any) -> Iterator[str]:
@@ -157,4 +227,4 @@ def _direct_references(schema: Any) -> Iterator[str]:
     elif isinstance(schema, dict):
         if isinstance(reference := schema.get("$ref"), str):
             yield reference.removeprefix(COMPONENTS)
-        yield from _direct_references([schema.get(key) for key in _COMBINATORS])
+        yield from _direct_references([schema.get(key) for key in COMBINATORS])

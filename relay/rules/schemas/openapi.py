@@ -5,7 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from relay.model.endpoints import CatalogTopic, EndpointPolicy
-from relay.rules.schemas.bundle import COMPONENTS, TopicSchema, unique_name
+from relay.rules.schemas.bundle import TopicSchema, unique_name
+from relay.rules.schemas.traversal import COMPONENTS
 
 _REQUIRED_HEADERS = {
     "webhook-id": "The event's id, which is the same on every attempt. Use it to detect duplicates.",
@@ -21,7 +22,7 @@ _REQUIRED_HEADERS = {
 _OPTIONAL_HEADERS = {
     "Relay-Entity-Key": "The percent-encoded key of the entity that the event belongs to.",
     "Relay-Redrive": "`true` if the event was resent, so it may be a duplicate or out of order.",
-    "Relay-Test": "`true` if this is a test event, whose payload is the topic's example.",
+    "Relay-Test": "`true` if this is a test event, whose payload is the topic's example, or else a placeholder.",
 }
 
 

@@ -1,17 +1,28 @@
 """The Topics page and the OpenAPI download."""
 
 import dataclasses
+import json
+import random
+import re
 
 import pytest
 
+from relay.model.endpoints import CatalogTopic
+from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.policy import policy
 from tests.support.endpoints.rows import create_endpoint
+from tests.support.schema_dialects import CASES
 from tests.support.topic_schemas import ORDER, load_valid
 from tests.support.web.portal import site, text
 
 MARKUP = "<script>alert(1)</script>"
 HOSTILE = {"properties": {MARKUP: {"type": "string", "format": MARKUP, "description": MARKUP, "enum": [MARKUP]}}}
-SCHEMAS = {"order.paid": ORDER, "invoice.sent": HOSTILE, "unsynced": {"properties": {"unsynced": {}}}}
+SCHEMAS = {
+    "order.paid": ORDER,
+    "order.shipped": CASES["inheritance"].schema,
+    "invoice.sent": HOSTILE,
+    "unsynced": {"properties": {"unsynced": {}}},
+}
 SIGNATURE = {"header": "X-Signature", "timestamp_header": "X-Time", "id_header": "X-Id", "topic_header": "X-Topic"}
 
 
@@ -27,6 +38,39 @@ async def test_topics_page_shows_fields_and_the_example(customer):
     assert "order_id Required integer The order's number." in page
     assert "Has the same fields as items[]." in page
     assert '"order_id": 42' in page
+
+
+async def test_topics_page_shows_each_variant_with_its_required_fields(customer):
+    page = await customer.read("/topics")
+    assert 'When method is "Card" Fields of variant 1 of order.shipped FieldTypeDescription last4 Required' in page
+
+
+async def test_index_links_to_each_topic_of_a_large_catalog(acme, customer):
+    topics = (*acme.policy.topics, *(CatalogTopic(f"a/b:{n}", "", None) for n in range(3)))
+    await sync_catalog(acme.database, dataclasses.replace(acme.policy, topics=topics), generation=0, actor="test")
+    page = (await customer.get("/topics")).text
+    links = re.findall(r'href="#(topic-[^"]+)"', page)
+    assert (len(links), links) == (6, re.findall(r'<h2 id="([^"]+)"', page))
+
+
+async def test_result_of_a_test_event_shows_a_body_that_is_too_large_for_a_url(acme, customer, receiver, connection):
+    example = json.dumps({"id": random.Random(1).randbytes(5_000).hex()})
+    await connection.execute("UPDATE outbox.topic SET example = %s", [example])
+    page = text(await customer.submit(f"/endpoints/{await create_endpoint(acme, receiver.url('/'))}/test"))
+    assert (json.loads(receiver.arrivals[0].body)["id"] in page, "placeholder" in page) == (True, False)
+
+
+async def test_result_of_a_test_event_explains_a_placeholder_body(acme, customer, receiver):
+    path = f"/endpoints/{await create_endpoint(acme, receiver.url('/'))}/test"
+    page = text(await customer.submit(path, {"topic": "order.shipped"}))
+    assert ('{ "type": "order.shipped" }' in page, "had a placeholder body" in page) == (True, True)
+
+
+async def test_result_of_a_test_event_never_shows_a_later_example(acme, customer, receiver, connection):
+    sent = await customer.post(f"/endpoints/{await create_endpoint(acme, receiver.url('/'))}/test")
+    await connection.execute("""UPDATE outbox.topic SET example = '"never sent"'""")
+    page = await customer.read(sent.headers["location"])
+    assert ("never sent" in page, "The body is no longer available" in page) == (False, True)
 
 
 async def test_markup_in_a_schema_is_shown_as_text(customer):

@@ -10,6 +10,7 @@ from referencing import Registry
 from relay.model.endpoints import CatalogTopic
 from relay.rules.schemas.openapi import export_catalog
 from tests.support.endpoints.policy import POLICY
+from tests.support.schema_dialects import CASES as DIALECTS
 from tests.support.topic_schemas import ORDER, load_valid
 
 INTEGER = {"type": "integer"}
@@ -64,8 +65,15 @@ def test_exported_schema_accepts_the_same_payloads_as_the_original(case):
     assert [accepts(document, "a", each) for each in payloads] == [True, False]
 
 
+@pytest.mark.parametrize("case", DIALECTS)
+def test_exported_schema_has_the_meaning_that_its_source_intended(case):
+    schema, valid, invalid = DIALECTS[case]
+    document = export({"a": schema})
+    assert [each for each in valid + invalid if accepts(document, "a", each)] == valid
+
+
 def test_document_is_valid_openapi():
-    schemas = {name.replace(" ", "/"): schema for name, (schema, *_) in CASES.items()}
+    schemas = {name.replace(" ", "/"): schema for name, (schema, *_) in (CASES | DIALECTS).items()}
     OpenAPIV31SpecValidator(export(schemas | {"no.schema": None, "3:d": INTEGER, "_": INTEGER})).validate()
 
 
@@ -79,6 +87,26 @@ def test_discriminator_mapping_refers_to_the_exported_components():
     document = export({"paid": union | {"discriminator": {"propertyName": "by", "mapping": {"card": "#/$defs/Card"}}}})
     schema = document["components"]["schemas"]["Paid"]
     assert schema["discriminator"]["mapping"] == {"card": schema["oneOf"][0]["$ref"]}
+
+
+@pytest.mark.parametrize("case", ["no mapping", "mapping by name", "inheritance", "base lists its subtypes"])
+def test_discriminator_maps_the_original_tags_to_the_renamed_components(case):
+    schemas = export({"paid": DIALECTS[case].schema})["components"]["schemas"].values()
+    [mapping] = [each["discriminator"]["mapping"] for each in schemas if "discriminator" in each]
+    assert mapping == {tag: f"#/components/schemas/Paid{tag}" for tag in ("Card", "Transfer")}
+
+
+def test_access_modes_are_not_exported_because_tools_omit_read_only_fields_from_requests():
+    assert "Only" not in json.dumps(export({"a": DIALECTS["access modes"].schema}))
+
+
+def test_other_subtypes_of_the_payloads_base_are_not_exported():
+    assert "iban" not in json.dumps(export({"a": DIALECTS["one subtype"].schema}))
+
+
+def test_rest_of_an_openapi_document_is_not_exported():
+    schema = {"openapi": "3.0.3", "paths": {"/internal": {}}, "$ref": "#/components/schemas/A"}
+    assert "internal" not in json.dumps(export({"a": schema | {"components": {"schemas": {"A": INTEGER}}}}))
 
 
 def test_comments_and_unused_definitions_are_not_exported():

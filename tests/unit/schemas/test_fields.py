@@ -4,6 +4,7 @@ import pytest
 
 from relay.rules.schemas.bundle import bundle
 from relay.rules.schemas.fields import MAX_FIELDS, list_fields
+from tests.support.schema_dialects import CASES, record
 from tests.support.topic_schemas import ORDER
 
 STRING = {"type": "string"}
@@ -36,9 +37,62 @@ def test_nullable_object_keeps_its_required_fields():
     assert summary(schema) == [("to", "object or null", False), ("to.city", "string", True)]
 
 
-def test_field_of_a_union_is_required_only_if_every_variant_requires_it():
-    variants = [{"properties": {"kind": STRING, name: STRING}, "required": ["kind", name]} for name in ("a", "b")]
-    assert summary({"oneOf": variants}) == [("kind", "string", True), ("a", "string", False), ("b", "string", False)]
+def variants(schema):
+    return [
+        (
+            [(each.path, *(each.values or [each.name])) for each in variant.conditions],
+            [(each.path, each.is_required) for each in variant.fields],
+        )
+        for variant in fields(schema).variants
+    ]
+
+
+@pytest.mark.parametrize("case", ["no mapping", "tags only in the names", "inheritance", "base lists its subtypes"])
+def test_tagged_union_lists_the_tag_once_and_each_variant_with_its_required_fields(case):
+    schema = CASES[case].schema
+    [tag] = fields(schema).fields[1:]
+    assert (tag.path, tag.is_required, tag.values) == ("method", True, ('"Card"', '"Transfer"'))
+    assert variants(schema) == [
+        ([("method", '"Card"')], [("last4", True)]),
+        ([("method", '"Transfer"')], [("iban", True)]),
+    ]
+
+
+def test_union_without_tags_lists_shared_fields_once_and_numbers_its_variants():
+    union = {"oneOf": [record(id=STRING, a=STRING) | {"title": "Home"}, record(id=STRING, b=STRING)]}
+    assert summary(union) == [("id", "string", True)]
+    assert variants(union) == [([("", "Home")], [("a", True)]), ([("", "variant 2")], [("b", True)])]
+
+
+def test_union_inside_a_variant_has_the_conditions_of_both():
+    inner = {"anyOf": [record(by={"const": n}, **{f"f{n}": STRING}) for n in (1, 2)] + [{"type": "null"}]}
+    outer = {"oneOf": [record(ok={"const": True}, rows={"items": inner}), record(ok={"const": False})]}
+    assert variants(outer) == [
+        ([("ok", "true")], [("rows", True), ("rows[].by", True)]),
+        ([("ok", "true"), ("rows[].by", "1")], [("rows[].f1", True)]),
+        ([("ok", "true"), ("rows[].by", "2")], [("rows[].f2", True)]),
+        ([("ok", "false")], []),
+    ]
+
+
+def test_union_is_not_described_by_its_first_variant():
+    union = {"oneOf": [record(a=STRING) | {"description": "First."}, record(b=STRING)]}
+    listed = fields(union)
+    assert (listed.fields[0].description, listed.variants[0].description) == ("", "First.")
+
+
+def test_union_with_too_many_variants_shows_the_first_ones():
+    listed = fields({"oneOf": [record(by={"const": n}, **{f"f{n}": STRING}) for n in range(MAX_FIELDS + 50)]})
+    assert (listed.is_truncated, listed.variants[0].fields[0].path) == (True, "f0")
+
+
+def test_exponentially_large_union_is_truncated():
+    levels = {str(n): record(a=STRING) | {"oneOf": [{"$ref": f"#/$defs/{n + 1}"}] * 3} for n in range(40)}
+    assert len(fields({"$ref": "#/$defs/0", "$defs": levels | {"40": record(b=STRING)}}).variants) <= MAX_FIELDS
+
+
+def test_nullable_field_has_the_type_null():
+    assert summary(record(a=STRING | {"nullable": True})) == [("a", "string or null", True)]
 
 
 def test_all_of_combines_fields():
@@ -60,4 +114,5 @@ def test_exponentially_large_schema_is_truncated_but_keeps_its_top_level_fields(
 @pytest.mark.parametrize("value", [None, True, 7, "text", [[]], {"a": []}])
 def test_invalid_keywords_are_tolerated_because_validation_is_optional(value):
     keywords = ("type", "properties", "items", "required", "enum", "anyOf", "allOf", "description", "format")
+    keywords += ("oneOf", "discriminator", "nullable", "writeOnly", "title", "components", "$defs")
     assert summary({"properties": {"a": dict.fromkeys(keywords, value)}})[0][0] == "a"

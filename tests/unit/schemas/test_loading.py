@@ -6,9 +6,11 @@ import sys
 
 import pytest
 
+from relay.config.endpoints import schema_validation
 from relay.config.endpoints.schemas import load_schemas
 from relay.operator.check.topic_schemas import check_topic_schemas
 from tests.support.config_loading import loaded, refused  # noqa: F401 - fixtures
+from tests.support.schema_dialects import CASES
 from tests.support.topic_schemas import ORDER, load_valid
 
 SMALL = {"type": "object", "properties": {"größe": {"type": "number", "maximum": 1e3}}}
@@ -143,6 +145,61 @@ def test_check_warns_without_jsonschema(check, monkeypatch):
     monkeypatch.setitem(sys.modules, "jsonschema", None)
     [(level, sentence)] = check(schema=ORDER, example={})
     assert (level, "pip install '.[schemas]'" in sentence) == ("warning", True)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "message"),
+    [
+        ("a.yaml", "type: string\ndescription: Order #1", "a.yaml:2: description: ends at the #"),
+        ("a.yaml", "type: string\nenum: [a, 01234]", "a.yaml:2: enum[1]: number with a leading zero"),
+        ("a.yaml", "type: string\nnullable: yes", "a.yaml:2: nullable: is read as a string"),
+        ("a.yaml", "type: string\n\u200bmaxLength: 1", "a.yaml:2: zero width space"),
+        ("a.json", '{"type": "string", "maximum": 0.12345678901234567890}', "number that would be rounded"),
+    ],
+)
+def test_schema_file_gets_the_warnings_of_an_inline_schema(check, tmp_path, name, text, message):
+    (tmp_path / name).write_text(text)
+    [(level, sentence)] = check(schema={"file": str(tmp_path / name)}, example="a")
+    assert (level, message in sentence) == ("warning", True)
+
+
+@pytest.mark.parametrize("line", ["$ref: #/$defs/a", "discriminator:\n  mapping:\n    a: #/$defs/a"])
+def test_unquoted_reference_in_a_file_is_explained_with_its_line(check, tmp_path, line):
+    (tmp_path / "a.yaml").write_text(f"type: object\n{line}\n$defs: {{a: {{}}}}")
+    (_, fault), (_, warning) = check(schema={"file": str(tmp_path / "a.yaml")})
+    assert "write it in quotes" in fault
+    assert f"a.yaml:{2 + line.count(chr(10))}: " in warning
+
+
+NESTED = {str(n): {"allOf": [{"$ref": f"#/$defs/{n + 1}"}] * 2} for n in range(40)} | {"40": {}}
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [{"$ref": "#/$defs/0", "$defs": NESTED}, {"type": "string", "pattern": "^(a+)+$"}],
+    ids=["allOf", "pattern"],
+)
+def test_endless_validation_is_stopped_with_a_warning(check, monkeypatch, schema):
+    monkeypatch.setattr(schema_validation, "_BASE_LIMIT_S", 0.05)
+    [(level, sentence)] = check(schema=schema, example="a" * 60 + "!")
+    assert (level, "not checked: validation was stopped" in sentence) == ("warning", True)
+
+
+def test_schema_without_an_example_is_a_warning(check):
+    [(level, sentence)] = check(schema=ORDER)
+    assert (level, "order.paid: has a schema but no example" in sentence) == ("warning", True)
+
+
+def test_example_that_violates_only_the_discriminator_is_a_warning(check):
+    [(level, sentence)] = check(schema=CASES["tags only in the names"].schema, example={"method": "x", "iban": "a"})
+    assert (level, "discriminator" in sentence) == ("warning", True)
+
+
+def test_broken_subtype_that_nothing_refers_to_is_only_a_warning(check):
+    base = {"type": "object", "discriminator": {"propertyName": "by"}}
+    definitions = {"Base": base, "Broken": {"allOf": [{"$ref": "#/$defs/Base"}, {"$ref": "other.json"}]}}
+    [(level, sentence)] = check(schema={"$ref": "#/$defs/Base", "$defs": definitions}, example={})
+    assert (level, "the discriminator is ignored" in sentence) == ("warning", True)
 
 
 def test_check_is_silent_without_schemas(check):

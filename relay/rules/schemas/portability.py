@@ -1,0 +1,67 @@
+"""Rewrites keywords that validators and type generators would interpret differently in an OpenAPI 3.1 webhook."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from relay.rules.schemas.drafts import ANNOTATIONS
+from relay.rules.schemas.traversal import COMBINATORS, Node, as_list, collect_parts, properties_of, walk
+
+
+def convert_nullable(node: Node) -> Node:
+    """Replaces OpenAPI 3.0's `nullable`, which validators ignore, with the type `null`."""
+    result = {key: value for key, value in node.items() if key != "nullable"}
+    if node.get("nullable") is not True:
+        return result
+    if not result.keys().isdisjoint({"$ref", "const", *COMBINATORS}):
+        annotations = {key: result.pop(key) for key in node if key in ANNOTATIONS}
+        return {**annotations, "anyOf": [result, {"type": "null"}]}
+    for key, null in (("type", "null"), ("enum", None)):
+        if result.get(key) and null not in as_list(result[key]):
+            result[key] = [*as_list(result[key]), null]
+    return result
+
+
+def separate_fields(node: Node) -> None:
+    """Moves a `$ref` or `anyOf` into `allOf` if `node` also declares fields, which means the same.
+
+    Generators ignore the fields next to a `$ref`, and take the fields next to `anyOf` for one more alternative.
+    """
+    for key, fields in (("$ref", {"properties", "required"}), ("anyOf", {"properties"})):
+        if key in node and not fields.isdisjoint(node):
+            node["allOf"] = [{key: node.pop(key)}, *as_list(node.get("allOf"))]
+
+
+def remove_access_modes(components: dict[str, Any]) -> None:
+    """Removes `readOnly` and `writeOnly`, and makes write-only fields optional.
+
+    A payload corresponds to a response of the sender's API, but OpenAPI describes it as a request, from which tools
+    omit read-only fields such as `id`. A write-only field is not removed, because the producer may send it anyway.
+    """
+    nodes = list(walk(*components.values()))
+    if any(node.get("writeOnly") is True for node in nodes):
+        # In a condition, `required` tests for a field instead of demanding it.
+        conditions = {id(each) for node in nodes for each in walk(node.get("if"), node.get("not"))}
+        loosened = {id(part) for node in nodes if id(node) not in conditions for part in _unrequire(node, components)}
+        for node in nodes:
+            parts = collect_parts({"allOf": node.get("oneOf")}, components)
+            if node.keys().isdisjoint({"anyOf", "discriminator"}) and not loosened.isdisjoint(map(id, parts)):
+                node["anyOf"] = node.pop("oneOf")  # a payload can now match several variants
+    for node in nodes:
+        node.pop("readOnly", None)
+        node.pop("writeOnly", None)
+
+
+def _unrequire(node: Node, components: dict[str, Any]) -> Iterator[Node]:
+    """Makes write-only fields optional in `node` and its inline `allOf`, and yields the schemas that it changes."""
+    if not (requiring := [part for part in collect_parts(node, {}) if isinstance(part.get("required"), list)]):
+        return
+    names = [
+        name
+        for part in collect_parts(node, components)
+        for name, field in properties_of(part).items()
+        if any(each.get("writeOnly") is True for each in collect_parts(field, components))
+    ]
+    for part in requiring:
+        if any(name in names for name in part["required"]):
+            part["required"] = [name for name in part["required"] if name not in names]
+            yield part
