@@ -33,6 +33,7 @@ RELEASES = {
     "c568c6e9": 67,
     "2c56cdf8": 68,
     "fe3902e5": 70,
+    "b00b9494": 72,
 }
 #: The releases whose schema is older than the current one.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}

@@ -1,0 +1,217 @@
+-- Adds strict mode, which is off until outbox.set_strict_mode is called. schema/strict_mode.sql explains the objects.
+--
+-- why:          nothing detected a job that was inserted outside its transaction, before its entity's lock, or with a
+--               payload that was encoded twice
+-- locks:        none on existing tables
+-- old replicas: may run
+-- transaction:  one
+
+CREATE TABLE outbox.strict_mode (
+    latest boolean NOT NULL DEFAULT true,
+    mode   text    NOT NULL,
+    CONSTRAINT strict_mode_pkey PRIMARY KEY (latest),
+    CONSTRAINT strict_mode_is_one_row CHECK (latest)
+);
+
+COMMENT ON TABLE outbox.strict_mode IS 'Has a row while strict mode is on. Change it with outbox.set_strict_mode.';
+
+CREATE TABLE outbox.strict_commit (
+    id    uuid NOT NULL DEFAULT gen_random_uuid(),
+    topic text, -- NULL for a probe; see outbox.strict_check_commit
+    CONSTRAINT strict_commit_pkey PRIMARY KEY (id)
+);
+
+COMMENT ON TABLE outbox.strict_commit IS 'Always empty. Its deferred trigger runs the commit check of strict mode.';
+
+CREATE FUNCTION outbox.set_strict_mode(mode text) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    job regclass := 'outbox.job';
+    enabled "char" := (SELECT t.tgenabled FROM pg_trigger t WHERE t.tgrelid = job AND t.tgname = 'job_strict_mode');
+BEGIN
+    IF (mode IN ('error', 'warn', 'off')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'invalid strict mode %: use ''error'', ''warn'' or ''off''', quote_nullable(mode)
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    IF mode = 'off' THEN
+        IF enabled IS NOT NULL THEN
+            EXECUTE format('DROP TRIGGER IF EXISTS job_strict_mode ON %s', job);
+        END IF;
+        DELETE FROM outbox.strict_mode s WHERE s.latest;
+        RETURN mode;
+    END IF;
+    IF enabled IS DISTINCT FROM 'O' THEN
+        -- The WHEN clause keeps the trigger from firing in a database that was loaded from a schema-only dump.
+        EXECUTE format('CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON %s REFERENCING NEW TABLE AS inserted '
+                       'FOR EACH STATEMENT WHEN (pg_relation_size(''outbox.strict_mode'') > 0) '
+                       'EXECUTE FUNCTION outbox.strict_check_insert()', job);
+    END IF;
+    IF NOT EXISTS (SELECT FROM outbox.strict_mode s WHERE s.mode = set_strict_mode.mode) THEN
+        INSERT INTO outbox.strict_mode (mode) VALUES (set_strict_mode.mode)
+            ON CONFLICT (latest) DO UPDATE SET mode = excluded.mode;
+    END IF;
+    RETURN mode;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.set_strict_mode IS 'Checks producers for mistakes: error, warn or off. Not for production.';
+
+CREATE FUNCTION outbox.strict_level() RETURNS text
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT s.mode FROM outbox.strict_mode s
+     WHERE nullif(current_setting('outbox.skip_strict_mode', true), '')::boolean IS NOT TRUE
+$$;
+
+CREATE FUNCTION outbox.strict_activity(needed text) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('outbox.strict_activity', true) IN ('written', needed) THEN
+        RETURN current_setting('outbox.strict_activity');
+    END IF;
+    RETURN set_config('outbox.strict_activity', (
+        SELECT CASE WHEN bool_or(l.locktype = 'relation' AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock'))
+                        THEN 'written'
+                    WHEN count(*) > 0 THEN 'locked' ELSE 'none' END
+          FROM pg_locks l
+         WHERE l.pid = pg_backend_pid()
+           AND (l.locktype = 'advisory'
+                OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
+                   AND l.relation <> ALL ('{outbox.job,outbox.expiry,outbox.routing_failure,outbox.strict_commit}'::regclass[])
+                   AND NOT EXISTS (SELECT
+                                     FROM pg_class c
+                                    WHERE c.oid = l.relation
+                                      AND (c.relkind NOT IN ('r', 'p', 'f', 'm')
+                                           OR c.relnamespace = 'pg_catalog'::regnamespace)))), true);
+END
+$$;
+
+CREATE FUNCTION outbox.strict_report(rule text, topic text) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    message text := format('outbox strict mode (%s): ', rule) || format(CASE rule
+        WHEN 'job_without_write' THEN
+            'the transaction that inserted a "%s" job wrote to no application table. Insert the job in the same '
+            'transaction as your change, using that transaction''s connection and not the pool. If the job is meant '
+            'to be alone, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
+        WHEN 'job_before_lock' THEN
+            'a "%s" job with an entity key was inserted before its transaction wrote or locked any application row, '
+            'so the entity''s events can be delivered out of order. First update the entity''s row or lock it with '
+            'SELECT ... FOR UPDATE, on the same connection and in the same transaction. With an ORM, flush first. If '
+            'the entity has no row, use outbox.enqueue_ordered.'
+        WHEN 'payload_encoded_twice' THEN
+            'the payload of a "%s" job is a JSON string that contains a JSON object or array. Your database library '
+            'already encodes the value, so pass the object itself, or cast the parameter with ::text::json.'
+    END, topic);
+BEGIN
+    IF outbox.strict_level() = 'error' THEN
+        RAISE EXCEPTION USING MESSAGE = message, ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job',
+                              CONSTRAINT = rule;
+    END IF;
+    RAISE WARNING USING MESSAGE = message, SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = rule;
+END
+$$;
+
+CREATE FUNCTION outbox.strict_queue(topic text) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+DECLARE
+    queued tid;
+BEGIN
+    IF topic IS NOT NULL THEN
+        SET CONSTRAINTS outbox.strict_check_commit DEFERRED;
+    END IF;
+    INSERT INTO outbox.strict_commit (topic) VALUES (strict_queue.topic) RETURNING ctid INTO queued;
+    DELETE FROM outbox.strict_commit c WHERE c.ctid = queued;
+END
+$$;
+
+CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    callers text;
+    job record;
+    is_encoded boolean;
+BEGIN
+    -- Only names are matched, because the rest of the text depends on lc_messages. SQL functions appear unqualified.
+    GET DIAGNOSTICS callers = PG_CONTEXT;
+    IF callers ~ ('outbox[.](route|write_event|fire_timers|copy_jobs|capture_snapshot)[(]|outbox_capture[.]write[(]'
+                  '|[[:<:]](route_unrouted|copy_missing_jobs|move_jobs)[[:>:]]')
+       OR outbox.strict_level() IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    FOR job IN SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
+    LOOP
+        BEGIN
+            is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
+        EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+            is_encoded := false; -- The string is ordinary text.
+        END;
+        IF is_encoded THEN
+            PERFORM outbox.strict_report('payload_encoded_twice', job.topic);
+            EXIT;
+        END IF;
+    END LOOP;
+
+    SELECT i.topic, i.entity_key INTO job FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    IF job.entity_key IS NOT NULL THEN
+        IF outbox.strict_activity('locked') = 'none' THEN
+            PERFORM outbox.strict_report('job_before_lock', job.topic);
+        END IF;
+    END IF;
+    -- One check per transaction is enough. None is needed after a write, which cannot be rolled back without the job.
+    IF current_setting('outbox.strict_activity', true) IS DISTINCT FROM 'written'
+       AND current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
+        PERFORM set_config('outbox.strict_queued', 'on', true), outbox.strict_queue(job.topic);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE FUNCTION outbox.strict_check_commit() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NEW.topic IS NULL THEN
+        PERFORM set_config('outbox.strict_probe', 'fired', true);
+    ELSIF outbox.strict_level() IS NOT NULL AND outbox.strict_activity('written') <> 'written' THEN
+        PERFORM set_config('outbox.strict_probe', '', true);
+        PERFORM outbox.strict_queue(NULL);
+        IF current_setting('outbox.strict_probe') = 'fired' THEN
+            PERFORM outbox.strict_queue(NEW.topic);
+        ELSE
+            PERFORM outbox.strict_report('job_without_write', NEW.topic);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER strict_check_commit AFTER INSERT ON outbox.strict_commit
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.strict_check_commit();
+
+REVOKE EXECUTE ON FUNCTION
+    outbox.set_strict_mode, outbox.strict_level, outbox.strict_activity, outbox.strict_report, outbox.strict_queue,
+    outbox.strict_check_insert, outbox.strict_check_commit
+  FROM PUBLIC;
+GRANT SELECT ON outbox.strict_mode TO outbox_relay, outbox_reader;
+GRANT SELECT ON outbox.strict_commit TO outbox_reader;

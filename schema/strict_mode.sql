@@ -1,0 +1,231 @@
+-- Strict mode: checks for producer mistakes in development and test databases. See docs/produce/strict-mode.md.
+--
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+--
+-- The mode is on only if outbox.strict_mode has a row and outbox.job has the trigger job_strict_mode. Without the
+-- trigger, an INSERT costs nothing extra. A schema-only dump contains the trigger but not the row, so loading a dump
+-- never turns the mode on.
+
+CREATE TABLE outbox.strict_mode (
+    latest boolean NOT NULL DEFAULT true,
+    mode   text    NOT NULL,
+    CONSTRAINT strict_mode_pkey PRIMARY KEY (latest),
+    CONSTRAINT strict_mode_is_one_row CHECK (latest)
+);
+
+COMMENT ON TABLE outbox.strict_mode IS 'Has a row while strict mode is on. Change it with outbox.set_strict_mode.';
+
+-- Inserting a row queues a check for the commit. A deferred trigger on outbox.job itself would fire for every row, and
+-- would block a TRUNCATE of that table while it is pending.
+CREATE TABLE outbox.strict_commit (
+    id    uuid NOT NULL DEFAULT gen_random_uuid(),
+    topic text, -- NULL for a probe; see outbox.strict_check_commit
+    CONSTRAINT strict_commit_pkey PRIMARY KEY (id)
+);
+
+COMMENT ON TABLE outbox.strict_commit IS 'Always empty. Its deferred trigger runs the commit check of strict mode.';
+
+-- Sets the mode to error, warn or off, and returns it. Setting the current mode again locks nothing, so parallel test
+-- workers can all call this function. The DDL is dynamic, so that the migration does not appear to lock outbox.job.
+CREATE FUNCTION outbox.set_strict_mode(mode text) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    job regclass := 'outbox.job';
+    enabled "char" := (SELECT t.tgenabled FROM pg_trigger t WHERE t.tgrelid = job AND t.tgname = 'job_strict_mode');
+BEGIN
+    IF (mode IN ('error', 'warn', 'off')) IS NOT TRUE THEN
+        RAISE EXCEPTION 'invalid strict mode %: use ''error'', ''warn'' or ''off''', quote_nullable(mode)
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    IF mode = 'off' THEN
+        IF enabled IS NOT NULL THEN
+            EXECUTE format('DROP TRIGGER IF EXISTS job_strict_mode ON %s', job);
+        END IF;
+        DELETE FROM outbox.strict_mode s WHERE s.latest;
+        RETURN mode;
+    END IF;
+    IF enabled IS DISTINCT FROM 'O' THEN
+        -- The WHEN clause keeps the trigger from firing in a database that was loaded from a schema-only dump.
+        EXECUTE format('CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON %s REFERENCING NEW TABLE AS inserted '
+                       'FOR EACH STATEMENT WHEN (pg_relation_size(''outbox.strict_mode'') > 0) '
+                       'EXECUTE FUNCTION outbox.strict_check_insert()', job);
+    END IF;
+    IF NOT EXISTS (SELECT FROM outbox.strict_mode s WHERE s.mode = set_strict_mode.mode) THEN
+        INSERT INTO outbox.strict_mode (mode) VALUES (set_strict_mode.mode)
+            ON CONFLICT (latest) DO UPDATE SET mode = excluded.mode;
+    END IF;
+    RETURN mode;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.set_strict_mode IS 'Checks producers for mistakes: error, warn or off. Not for production.';
+
+-- Returns the mode for this transaction, or NULL if the mode is off or the transaction has opted out.
+CREATE FUNCTION outbox.strict_level() RETURNS text
+    LANGUAGE sql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT s.mode FROM outbox.strict_mode s
+     WHERE nullif(current_setting('outbox.skip_strict_mode', true), '')::boolean IS NOT TRUE
+$$;
+
+-- Returns `written` if this transaction has written to an application table, `locked` if it has only taken a row, table
+-- or advisory lock, and otherwise `none`. Every table counts except the catalogs and the tables that inserting a job
+-- writes to. A table without a visible row in pg_class counts too: it was just dropped, or is newer than the snapshot.
+--
+-- Reading pg_locks is slow, so the result is cached in a setting. Rolling back to a savepoint undoes both the locks and
+-- the setting.
+CREATE FUNCTION outbox.strict_activity(needed text) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('outbox.strict_activity', true) IN ('written', needed) THEN
+        RETURN current_setting('outbox.strict_activity');
+    END IF;
+    RETURN set_config('outbox.strict_activity', (
+        SELECT CASE WHEN bool_or(l.locktype = 'relation' AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock'))
+                        THEN 'written'
+                    WHEN count(*) > 0 THEN 'locked' ELSE 'none' END
+          FROM pg_locks l
+         WHERE l.pid = pg_backend_pid()
+           AND (l.locktype = 'advisory'
+                OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
+                   AND l.relation <> ALL ('{outbox.job,outbox.expiry,outbox.routing_failure,outbox.strict_commit}'::regclass[])
+                   AND NOT EXISTS (SELECT
+                                     FROM pg_class c
+                                    WHERE c.oid = l.relation
+                                      AND (c.relkind NOT IN ('r', 'p', 'f', 'm')
+                                           OR c.relnamespace = 'pg_catalog'::regnamespace)))), true);
+END
+$$;
+
+-- Raises the error or warning for a rule. The message contains the fix, because many clients do not show hints.
+CREATE FUNCTION outbox.strict_report(rule text, topic text) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    message text := format('outbox strict mode (%s): ', rule) || format(CASE rule
+        WHEN 'job_without_write' THEN
+            'the transaction that inserted a "%s" job wrote to no application table. Insert the job in the same '
+            'transaction as your change, using that transaction''s connection and not the pool. If the job is meant '
+            'to be alone, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
+        WHEN 'job_before_lock' THEN
+            'a "%s" job with an entity key was inserted before its transaction wrote or locked any application row, '
+            'so the entity''s events can be delivered out of order. First update the entity''s row or lock it with '
+            'SELECT ... FOR UPDATE, on the same connection and in the same transaction. With an ORM, flush first. If '
+            'the entity has no row, use outbox.enqueue_ordered.'
+        WHEN 'payload_encoded_twice' THEN
+            'the payload of a "%s" job is a JSON string that contains a JSON object or array. Your database library '
+            'already encodes the value, so pass the object itself, or cast the parameter with ::text::json.'
+    END, topic);
+BEGIN
+    IF outbox.strict_level() = 'error' THEN
+        RAISE EXCEPTION USING MESSAGE = message, ERRCODE = 'check_violation', SCHEMA = 'outbox', TABLE = 'job',
+                              CONSTRAINT = rule;
+    END IF;
+    RAISE WARNING USING MESSAGE = message, SCHEMA = 'outbox', TABLE = 'job', CONSTRAINT = rule;
+END
+$$;
+
+-- Queues an event for the trigger strict_check_commit, which fires even though the row is deleted. A NULL topic queues
+-- a probe. The row is found by its ctid, because any other scan would cause conflicts in SERIALIZABLE transactions.
+CREATE FUNCTION outbox.strict_queue(topic text) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+DECLARE
+    queued tid;
+BEGIN
+    IF topic IS NOT NULL THEN
+        SET CONSTRAINTS outbox.strict_check_commit DEFERRED;
+    END IF;
+    INSERT INTO outbox.strict_commit (topic) VALUES (strict_queue.topic) RETURNING ctid INTO queued;
+    DELETE FROM outbox.strict_commit c WHERE c.ctid = queued;
+END
+$$;
+
+-- Checks the jobs of one INSERT or COPY. The relay's own jobs are recognized by the function that inserts them, because
+-- a single-login installation has only one role. Restored and copied jobs are older than the transaction.
+CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    callers text;
+    job record;
+    is_encoded boolean;
+BEGIN
+    -- Only names are matched, because the rest of the text depends on lc_messages. SQL functions appear unqualified.
+    GET DIAGNOSTICS callers = PG_CONTEXT;
+    IF callers ~ ('outbox[.](route|write_event|fire_timers|copy_jobs|capture_snapshot)[(]|outbox_capture[.]write[(]'
+                  '|[[:<:]](route_unrouted|copy_missing_jobs|move_jobs)[[:>:]]')
+       OR outbox.strict_level() IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    FOR job IN SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
+    LOOP
+        BEGIN
+            is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
+        EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+            is_encoded := false; -- The string is ordinary text.
+        END;
+        IF is_encoded THEN
+            PERFORM outbox.strict_report('payload_encoded_twice', job.topic);
+            EXIT;
+        END IF;
+    END LOOP;
+
+    SELECT i.topic, i.entity_key INTO job FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    IF job.entity_key IS NOT NULL THEN
+        IF outbox.strict_activity('locked') = 'none' THEN
+            PERFORM outbox.strict_report('job_before_lock', job.topic);
+        END IF;
+    END IF;
+    -- One check per transaction is enough. None is needed after a write, which cannot be rolled back without the job.
+    IF current_setting('outbox.strict_activity', true) IS DISTINCT FROM 'written'
+       AND current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
+        PERFORM set_config('outbox.strict_queued', 'on', true), outbox.strict_queue(job.topic);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Checks at commit that the transaction has written something other than jobs.
+--
+-- SET CONSTRAINTS ALL IMMEDIATE also fires this trigger, although the write may still follow, or the transaction may be
+-- rolled back, as in Django's TestCase. The function detects that case with a probe: a second event, which fires
+-- immediately only if the trigger is no longer deferred. It then queues the check again.
+CREATE FUNCTION outbox.strict_check_commit() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NEW.topic IS NULL THEN
+        PERFORM set_config('outbox.strict_probe', 'fired', true);
+    ELSIF outbox.strict_level() IS NOT NULL AND outbox.strict_activity('written') <> 'written' THEN
+        PERFORM set_config('outbox.strict_probe', '', true);
+        PERFORM outbox.strict_queue(NULL);
+        IF current_setting('outbox.strict_probe') = 'fired' THEN
+            PERFORM outbox.strict_queue(NEW.topic);
+        ELSE
+            PERFORM outbox.strict_report('job_without_write', NEW.topic);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER strict_check_commit AFTER INSERT ON outbox.strict_commit
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.strict_check_commit();

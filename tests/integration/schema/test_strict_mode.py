@@ -1,0 +1,210 @@
+"""Strict mode reports the three producer mistakes, and accepts every transaction that does not make them."""
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+
+import psycopg
+import pytest
+from psycopg import AsyncConnection, errors
+
+from tests.support.postgres import Postgres
+from tests.support.queries import Connection, column, value
+from tests.support.waiting import WAIT_TIMEOUT_S
+
+TABLES = """
+CREATE TABLE orders (id integer PRIMARY KEY, status text);
+INSERT INTO orders VALUES (1, 'new');
+CREATE TABLE payments (id integer) PARTITION BY RANGE (id);
+CREATE TABLE payments_all PARTITION OF payments DEFAULT;
+CREATE TABLE outbox.own_table (id integer);
+CREATE VIEW open_orders AS SELECT * FROM orders;
+CREATE SEQUENCE numbers;
+CREATE TABLE captured (id integer PRIMARY KEY);
+SELECT outbox.capture('captured', 'captured');
+GRANT ALL ON orders, payments, outbox.own_table, open_orders, numbers, captured TO outbox_producer;
+INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{*}'), ('search', '{*}');
+"""
+WRITE = "UPDATE orders SET status = 'paid'"
+LOCK = "SELECT FROM orders FOR UPDATE"
+JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
+KEYED = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', '{}')"
+ORDERED = "SELECT outbox.enqueue_ordered('order.paid', 'order-1', '{}')"
+TWICE = """INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', to_json('{"id": 1}'::text))"""
+SKIP = "SET LOCAL outbox.skip_strict_mode = on"
+IMMEDIATE = "SET CONSTRAINTS ALL IMMEDIATE"
+
+CORRECT = {
+    "write first": [WRITE, KEYED],
+    "write last without an entity key": [JOB, JOB, WRITE],
+    "row lock, then write": [LOCK, KEYED, WRITE],
+    "table lock": ["LOCK orders IN SHARE ROW EXCLUSIVE MODE", KEYED, WRITE],
+    "advisory lock": ["SELECT pg_advisory_xact_lock(1)", KEYED, WRITE],
+    "enqueue_ordered": [ORDERED, WRITE],
+    "write in a CTE": [f"WITH changed AS ({WRITE}) {KEYED}"],
+    "job in a CTE": [f"WITH job AS ({JOB}) {WRITE}"],
+    "released savepoint": ["SAVEPOINT s", WRITE, "RELEASE s", KEYED],
+    "job rolled back": ["SAVEPOINT s", JOB, "ROLLBACK TO s"],
+    "later write rolled back": [WRITE, KEYED, "SAVEPOINT s", WRITE, "ROLLBACK TO s"],
+    "partitioned table": ["INSERT INTO payments VALUES (1)", KEYED],
+    "temporary table": ["CREATE TEMP TABLE cart (id integer) ON COMMIT DROP", "INSERT INTO cart VALUES (1)", KEYED],
+    "dropped table": [JOB, "CREATE TEMP TABLE cart (id integer)", "DROP TABLE cart"],
+    "own table in schema outbox": ["INSERT INTO outbox.own_table VALUES (1)", KEYED],
+    "view": ["UPDATE open_orders SET status = 'paid'", KEYED],
+    "truncate": ["TRUNCATE payments", KEYED],
+    "immediate constraints first": [IMMEDIATE, JOB, WRITE],
+    "immediate constraints in between": [JOB, IMMEDIATE, IMMEDIATE, WRITE],
+    "immediate constraints in a savepoint": [JOB, "SAVEPOINT s", IMMEDIATE, "ROLLBACK TO s", WRITE],
+    "timer alone": ["SELECT outbox.schedule('order.late', 'order-1', now(), '{}', 'order-1')"],
+    "timer as the change": ["SELECT outbox.unschedule('order.late', 'order-1')", JOB],
+    "capture": ["INSERT INTO captured VALUES (1)"],
+    "no job": ["INSERT INTO outbox.job (topic, payload) SELECT 'order.paid', '{}' WHERE false"],
+    "opt out": [SKIP, KEYED, TWICE],
+    "opt out after the job": [JOB, SKIP],
+}
+MISTAKES = {
+    "alone": ("job_without_write", [JOB]),
+    "only a read": ("job_without_write", ["SELECT FROM orders", JOB]),
+    "only a sequence": ("job_without_write", ["SELECT nextval('numbers')", JOB]),
+    "only a lock": ("job_without_write", [LOCK, KEYED]),
+    "enqueue_ordered alone": ("job_without_write", [ORDERED]),
+    "alone with an expiry": (
+        "job_without_write",
+        ["INSERT INTO outbox.job (topic, payload, expires_at, tenant) VALUES ('order.paid', '{}', 'tomorrow', 'acme')"],
+    ),
+    "write rolled back": ("job_without_write", ["SAVEPOINT s", WRITE, KEYED, "ROLLBACK TO s", JOB]),
+    "first job rolled back": ("job_without_write", ["SAVEPOINT s", JOB, "ROLLBACK TO s", JOB]),
+    "immediate constraints first": ("job_without_write", [IMMEDIATE, JOB]),
+    "immediate constraints last": ("job_without_write", [JOB, IMMEDIATE, IMMEDIATE]),
+    "write last": ("job_before_lock", ["SELECT FROM orders", KEYED, WRITE]),
+    "after another job": ("job_before_lock", [JOB, KEYED, WRITE]),
+    "lock rolled back": ("job_before_lock", ["SAVEPOINT s", LOCK, KEYED, "ROLLBACK TO s", KEYED, WRITE]),
+    "second row": ("job_before_lock", [KEYED.replace("VALUES", "VALUES ('order.seen', NULL, '{}'),"), WRITE]),
+    "object": ("payload_encoded_twice", [WRITE, TWICE]),
+    "array": ("payload_encoded_twice", [WRITE, TWICE.replace('{"id": 1}', "\n [1]")]),
+}
+
+
+@pytest.fixture(scope="module")
+def strict_dsn(postgres: Postgres, template: str) -> str:
+    dsn = postgres.create_database("strict_mode", template=template)
+    with psycopg.connect(dsn) as connection:
+        connection.execute(TABLES.encode())
+    return dsn
+
+
+@pytest.fixture
+async def owner(strict_dsn: str) -> AsyncIterator[Connection]:
+    async with await AsyncConnection.connect(strict_dsn, autocommit=True) as connection:
+        await connection.execute(b"TRUNCATE outbox.job; SELECT outbox.set_strict_mode('error')")
+        yield connection
+
+
+@pytest.fixture
+async def app(strict_dsn: str, owner: Connection) -> AsyncIterator[Connection]:
+    """An autocommit connection that has only the role outbox_producer, to a database in strict mode."""
+    async with await AsyncConnection.connect(strict_dsn, user="schema_producer", autocommit=True) as connection:
+        yield connection
+
+
+async def commit(connection: Connection, statements: list[str]) -> None:
+    async with connection.transaction():
+        for statement in statements:
+            await connection.execute(statement.encode())
+
+
+async def copy_jobs(connection: Connection) -> None:
+    async with connection.cursor().copy(b"COPY outbox.job (topic, entity_key, payload) FROM STDIN") as copy:
+        for n in range(3):
+            await copy.write_row(("order.paid", f"order-{n}", "{}"))
+
+
+@pytest.mark.parametrize("statements", CORRECT.values(), ids=CORRECT)
+async def test_correct_transaction_is_accepted(app: Connection, statements: list[str]) -> None:
+    await commit(app, statements)
+
+
+@pytest.mark.parametrize(("rule", "statements"), MISTAKES.values(), ids=MISTAKES)
+async def test_mistake_is_rejected_with_its_rule(
+    app: Connection, owner: Connection, rule: str, statements: list[str]
+) -> None:
+    with pytest.raises(errors.CheckViolation, match=rf'strict mode \({rule}\): .*"order.paid"') as caught:
+        await commit(app, statements)
+    assert caught.value.diag.constraint_name == rule
+    assert await value(owner, "SELECT count(*) FROM outbox.job") == 0
+
+
+@pytest.mark.parametrize(("rule", "statements"), [MISTAKES[name] for name in ("alone", "write last", "object")])
+async def test_warn_mode_warns_once_and_commits(
+    app: Connection, owner: Connection, rule: str, statements: list[str]
+) -> None:
+    await owner.execute(b"SELECT outbox.set_strict_mode('warn')")
+    notices: list[tuple[str | None, str | None]] = []
+    app.add_notice_handler(lambda notice: notices.append((notice.severity_nonlocalized, notice.constraint_name)))
+    await commit(app, statements)
+    assert notices == [("WARNING", rule)]
+    assert await column(owner, "SELECT destination FROM outbox.job ORDER BY 1") == ["billing", "search"]
+
+
+@pytest.mark.parametrize(
+    "payload", ['"text"', '"[draft] title"', '"{name}"', '"42"', '"\\u0000"', f'"{"[" * 99999}"'], ids=len
+)
+async def test_string_payload_without_a_json_object_or_array_is_accepted(app: Connection, payload: str) -> None:
+    await commit(app, [WRITE, JOB.replace("{}", payload)])
+
+
+async def test_copy_is_checked_like_an_insert(app: Connection) -> None:
+    async with app.transaction():
+        await app.execute(WRITE.encode())
+        await copy_jobs(app)
+    with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+        await copy_jobs(app)
+
+
+@pytest.mark.parametrize("earlier", [[WRITE, KEYED], [SKIP, JOB], [JOB, WRITE]])
+async def test_earlier_transaction_of_the_session_does_not_hide_a_mistake(app: Connection, earlier: list[str]) -> None:
+    await commit(app, earlier)
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
+        await app.execute(JOB.encode())
+
+
+async def test_serializable_transactions_do_not_conflict_through_the_checks(app: Connection, strict_dsn: str) -> None:
+    async with await AsyncConnection.connect(strict_dsn, autocommit=True) as other:
+        for statement in ("BEGIN ISOLATION LEVEL SERIALIZABLE", JOB, "INSERT INTO payments VALUES (1)", "COMMIT"):
+            await app.execute(statement.encode())
+            await other.execute(statement.encode())
+
+
+async def test_pending_check_does_not_block_truncating_the_job_table(owner: Connection) -> None:
+    await commit(owner, [JOB, "TRUNCATE outbox.job", WRITE])
+
+
+async def test_turning_the_mode_off_removes_its_trigger(app: Connection, owner: Connection) -> None:
+    await owner.execute(b"SELECT outbox.set_strict_mode('off')")
+    await commit(app, [KEYED, TWICE])
+    assert await value(owner, "SELECT count(*) FROM pg_trigger WHERE tgname = 'job_strict_mode'") == 0
+
+
+async def test_setting_the_current_mode_does_not_wait_for_producers(app: Connection, owner: Connection) -> None:
+    async with app.transaction(), asyncio.timeout(WAIT_TIMEOUT_S):
+        await commit(app, [WRITE, KEYED])
+        assert await value(owner, "SELECT outbox.set_strict_mode('error')") == "error"
+
+
+async def test_producer_cannot_change_the_mode(app: Connection) -> None:
+    with pytest.raises(errors.InsufficientPrivilege):
+        await app.execute(b"SELECT outbox.set_strict_mode('off')")
+
+
+@pytest.mark.parametrize("mode", ["on", None])
+async def test_unknown_mode_is_rejected(owner: Connection, mode: str | None) -> None:
+    with pytest.raises(errors.InvalidParameterValue, match="use 'error', 'warn' or 'off'"):
+        await value(owner, "SELECT outbox.set_strict_mode(%s)", mode)
+
+
+async def test_every_function_that_inserts_the_relays_jobs_is_exempt(owner: Connection) -> None:
+    inserting = await column(owner, r"SELECT proname::text FROM pg_proc WHERE prosrc ~ 'INSERT INTO outbox\.job\M'")
+    source = await value(owner, "SELECT prosrc FROM pg_proc WHERE proname = 'strict_check_insert'")
+    exempt = re.findall(r"\w+", source.partition("callers ~")[2].partition("OR outbox")[0])
+    # outbox.prepare_capture contains the source of outbox_capture.write.
+    assert set(inserting) - set(exempt) == {"enqueue_ordered", "prepare_capture"}
