@@ -72,8 +72,9 @@ AS $$
 $$;
 
 -- Returns `written` if this transaction has written to an application table, `locked` if it has only taken a row, table
--- or advisory lock, and otherwise `none`. Every table counts except the catalogs and the tables that inserting a job
--- writes to. A table without a visible row in pg_class counts too: it was just dropped, or is newer than the snapshot.
+-- or advisory lock, and otherwise `none`. Every table counts except the catalogs, this file's tables, and the tables
+-- that inserting a job writes to. A table without a visible row in pg_class counts too: it was just dropped, or is
+-- newer than the snapshot.
 --
 -- Reading pg_locks is slow, so the result is cached in a setting. Rolling back to a savepoint undoes both the locks and
 -- the setting.
@@ -93,7 +94,8 @@ BEGIN
          WHERE l.pid = pg_backend_pid()
            AND (l.locktype = 'advisory'
                 OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
-                   AND l.relation <> ALL ('{outbox.job,outbox.expiry,outbox.routing_failure,outbox.strict_commit}'::regclass[])
+                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure',
+                                                'outbox.strict_mode', 'outbox.strict_commit']::regclass[])
                    AND NOT EXISTS (SELECT
                                      FROM pg_class c
                                     WHERE c.oid = l.relation

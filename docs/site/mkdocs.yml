@@ -93,6 +93,7 @@ nav:
           - docs/produce/php.md
       - docs/produce/once.md
       - docs/produce/testing.md
+      - docs/produce/strict-mode.md
       - docs/produce/moving.md
       - Example receivers:
           - docs/receive/flask.md

@@ -37,6 +37,12 @@ def outbox_endpoints() -> Endpoints:
 
 
 @pytest.fixture(scope="session")
+def outbox_strict_mode() -> str | None:
+    """Override this fixture to return "error" or "warn", which checks tests that use `outbox` for producer mistakes."""
+    return None
+
+
+@pytest.fixture(scope="session")
 def _outbox(outbox_dsn: str, outbox_destinations: Destinations, outbox_endpoints: Endpoints) -> Iterator[Outbox]:
     if not hasattr(signal, "SIGKILL"):
         pytest.fail("the relay needs Linux or macOS: on Windows, run this test in WSL 2 or Docker", pytrace=False)
@@ -64,11 +70,11 @@ def _outbox_early_turn(request: pytest.FixtureRequest) -> None:
 
 
 @pytest.fixture
-def outbox(_outbox: Outbox, _outbox_turn: None) -> Iterator[Outbox]:
+def outbox(_outbox: Outbox, _outbox_turn: None, outbox_strict_mode: str | None) -> Iterator[Outbox]:
     """A running relay that delivers the jobs that the test commits."""
     with _fail_without_traceback():
         try:
-            _outbox.begin()
+            _outbox.begin(outbox_strict_mode)
             yield _outbox
         finally:
             _outbox.end()

@@ -112,6 +112,7 @@ class JobStore:
         self._watermark: dict[str, object] = {}
         self._earlier_endpoints: list[str] = []
         self._owned: set[tuple[int | None, str | None]] = set()
+        self._has_set_strict_mode = False
 
     def begin(self) -> None:
         """Starts a test: deletes all timers, resets the destinations, and records the existing jobs and endpoints.
@@ -124,6 +125,20 @@ class JobStore:
         self._watermark = {"newest_id": newest_id, "newest_at": newest_at}
         if self._endpoints:
             self._earlier_endpoints = [name for (name,) in self._run("endpoints")]
+
+    def begin_strict_mode(self, mode: str) -> None:
+        """Sets the strict mode until `end_strict_mode`. Raises RelayError if the mode is invalid."""
+        try:
+            self._run("begin_strict_mode", mode=str(mode))
+        except errors.InvalidParameterValue as error:
+            raise RelayError(f"outbox_strict_mode: {error.diag.message_primary}") from None
+        self._has_set_strict_mode = True
+
+    def end_strict_mode(self) -> None:
+        """Turns strict mode off if this test set it, so that it does not apply to whichever test runs next."""
+        if self._has_set_strict_mode:
+            with contextlib.suppress(errors.UndefinedTable):
+                self._run("end_strict_mode")
 
     def add_endpoint(self, tenant: str, url: str, topics: Sequence[str], secret: str) -> str:
         """Adds an endpoint and returns its name. Raises psycopg's CheckViolation for an invalid argument."""

@@ -232,7 +232,7 @@ class Outbox:
             pytest.fail("\n".join(mismatches), pytrace=False)
         return len(jobs)
 
-    def begin(self) -> None:
+    def begin(self, strict_mode: str | None = None) -> None:
         """Clears the state of earlier tests and starts delivering. Raises RelayError on failure."""
         with contextlib.ExitStack() as cleanup:
             jobs = cleanup.enter_context(contextlib.closing(JobStore(self._dsn, self._destinations, self._endpoints)))
@@ -241,6 +241,8 @@ class Outbox:
             except errors.UndefinedTable:
                 self._replica.migrate()
                 _retry_on_lock_timeout(jobs.begin)
+            if strict_mode is not None:
+                _retry_on_lock_timeout(lambda: jobs.begin_strict_mode(strict_mode))
             self._failure_statuses.clear()
             self._deliveries = Deliveries()
             self._discarded.clear()
@@ -258,6 +260,7 @@ class Outbox:
             jobs, self._jobs = self._jobs, None
         if jobs is not None:
             with contextlib.closing(jobs):
+                _retry_on_lock_timeout(jobs.end_strict_mode)
                 self._replica.serve({})
                 _retry_on_lock_timeout(jobs.delete_undelivered)
 

@@ -82,7 +82,8 @@ BEGIN
          WHERE l.pid = pg_backend_pid()
            AND (l.locktype = 'advisory'
                 OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
-                   AND l.relation <> ALL ('{outbox.job,outbox.expiry,outbox.routing_failure,outbox.strict_commit}'::regclass[])
+                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure',
+                                                'outbox.strict_mode', 'outbox.strict_commit']::regclass[])
                    AND NOT EXISTS (SELECT
                                      FROM pg_class c
                                     WHERE c.oid = l.relation

@@ -31,7 +31,7 @@ DOCUMENTED = {
     "outbox_producer.django.testing": ("EnqueuedJob", "enqueued_jobs"),
     "outbox_receiver": ("Event", "SCHEMA", "SignatureError", "asyncpg", "psycopg", "sqlalchemy", "verify"),
     "relay.producer": ("Job", "Schedule", "Unschedule", "Waker", "asyncpg", "psycopg", "sqlalchemy"),
-    "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints"),
+    "relay.testing": ("outbox", "outbox_destinations", "outbox_dsn", "outbox_endpoints", "outbox_strict_mode"),
     "relay.testing.Outbox": (
         "assert_schemas_match",
         "delivered",

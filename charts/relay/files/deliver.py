@@ -58,7 +58,10 @@ if hasattr(settings, "databases") and settings.databases.is_present:
 place = f" of {section.name}" if getattr(section, "name", "") else ""
 wait_s = 60 + (int(section.visit_s) if getattr(section, "sleeps", False) else 0)
 with connect(section.current_dsn(), autocommit=True, prepare_threshold=None) as database:
-    [(job,)] = database.execute(INSERT, [destination]).fetchall()
+    with database.transaction():
+        # Strict mode would reject this job, because no change accompanies it.
+        database.execute("SET LOCAL outbox.skip_strict_mode = on")
+        [(job,)] = database.execute(INSERT, [destination]).fetchall()
     if arguments.wake:
         wake()
     for _ in range(wait_s):

@@ -24,6 +24,7 @@ from relay.model.destination import Destination
 from relay.multidb.findings import unavailable_finding
 from relay.operator.check.deployment import check_deployment
 from relay.operator.check.login import check_login
+from relay.operator.check.strict_mode import check_strict_mode
 from relay.operator.check_result import CheckResult
 from relay.operator.compression import check_compression
 from relay.operator.findings.outbox_rules import read_only_finding, tables_unusable_finding
@@ -130,6 +131,7 @@ async def _check_with_pool(
             *grants,
             *await _check_publications(database),
             *await check_compression(database),
+            *await check_strict_mode(database),
             *await check_deployment(database, settings, destinations),
         ):
             yield result

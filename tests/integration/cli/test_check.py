@@ -30,6 +30,20 @@ def levels(result: Result) -> dict[str, str]:
     return {subject: level for subject, (level, _) in verdicts(result).items()}
 
 
+@pytest.mark.parametrize(("mode", "effect"), [("error", "errors"), ("warn", "warnings")])
+async def test_check_warns_about_strict_mode_but_reports_no_drift(
+    relay: Relay, connection: Connection, mode: str, effect: str
+) -> None:
+    await relay("sync")
+    await rows(connection, "SELECT outbox.set_strict_mode(%s)", mode)
+    try:
+        result = await relay("check", "--schema", "--json")
+    finally:
+        await connection.execute("SELECT outbox.set_strict_mode('off')")
+    assert (result.code, levels(result)["schema difference"], levels(result)["strict mode"]) == (0, "ok", "warning")
+    assert f"mistakes cause {effect}" in verdicts(result)["strict mode"][1]
+
+
 async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     await relay("sync")
     result = await relay("check", "--json")

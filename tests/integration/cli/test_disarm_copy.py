@@ -69,11 +69,13 @@ async def test_disarm_copy_lists_captures_and_advises_anonymizing_first(
     assert re.search(r"public\.users\n.*anonymize first", result.err)
 
 
-async def test_disarm_copy_truncates_every_table_except_migration_and_operation(connection: Connection) -> None:
+async def test_disarm_copy_truncates_every_table_except_migration_operation_and_strict_mode(
+    connection: Connection,
+) -> None:
     """Add each new table to copy_truncate.sql, unless a copy needs its rows and they cannot cause a delivery."""
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
     emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
-    assert tables - set(emptied) == {"migration", "operation"}
+    assert tables - set(emptied) == {"migration", "operation", "strict_mode", "strict_commit"}
 
 
 async def test_disarm_copy_dry_run_reports_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:

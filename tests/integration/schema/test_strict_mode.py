@@ -3,13 +3,20 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import psycopg
 import pytest
 from psycopg import AsyncConnection, errors
 
+from relay.database.schema.migrate import migrate
+from relay.local.sandbox import Sandbox
+from tests.support.markdown import snippet
+from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
 from tests.support.queries import Connection, column, value
+from tests.support.schema.dump_restore import dump, restore
+from tests.support.schema.rows import connected
 from tests.support.waiting import WAIT_TIMEOUT_S
 
 TABLES = """
@@ -33,6 +40,15 @@ ORDERED = "SELECT outbox.enqueue_ordered('order.paid', 'order-1', '{}')"
 TWICE = """INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', to_json('{"id": 1}'::text))"""
 SKIP = "SET LOCAL outbox.skip_strict_mode = on"
 IMMEDIATE = "SET CONSTRAINTS ALL IMMEDIATE"
+# Points the check at a view of pg_locks that appends a letter to the setting test.reads on each read.
+COUNT_LOCK_READS = """
+CREATE VIEW public.counted_locks AS
+SELECT * FROM pg_locks
+ WHERE (SELECT set_config('test.reads', concat(current_setting('test.reads', true), 'x'), true)) > '';
+DO $$ BEGIN
+    EXECUTE replace(pg_get_functiondef('outbox.strict_activity'::regproc), 'pg_locks', 'public.counted_locks');
+END $$
+"""
 
 CORRECT = {
     "write first": [WRITE, KEYED],
@@ -93,15 +109,16 @@ def strict_dsn(postgres: Postgres, template: str) -> str:
     return dsn
 
 
-@pytest.fixture
+@pytest.fixture(autouse=True)
 async def owner(strict_dsn: str) -> AsyncIterator[Connection]:
+    """Empties the job table and turns strict mode on. Yields an autocommit connection of the schema owner."""
     async with await AsyncConnection.connect(strict_dsn, autocommit=True) as connection:
         await connection.execute(b"TRUNCATE outbox.job; SELECT outbox.set_strict_mode('error')")
         yield connection
 
 
 @pytest.fixture
-async def app(strict_dsn: str, owner: Connection) -> AsyncIterator[Connection]:
+async def app(strict_dsn: str) -> AsyncIterator[Connection]:
     """An autocommit connection that has only the role outbox_producer, to a database in strict mode."""
     async with await AsyncConnection.connect(strict_dsn, user="schema_producer", autocommit=True) as connection:
         yield connection
@@ -189,6 +206,85 @@ async def test_setting_the_current_mode_does_not_wait_for_producers(app: Connect
     async with app.transaction(), asyncio.timeout(WAIT_TIMEOUT_S):
         await commit(app, [WRITE, KEYED])
         assert await value(owner, "SELECT outbox.set_strict_mode('error')") == "error"
+
+
+async def test_turning_the_mode_on_does_not_count_as_a_write(owner: Connection) -> None:
+    await owner.execute(b"SELECT outbox.set_strict_mode('off')")
+    with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+        await commit(owner, ["SELECT outbox.set_strict_mode('error')", KEYED])
+
+
+@pytest.mark.parametrize("first", [LOCK, WRITE])
+async def test_many_inserts_read_the_locks_once(owner: Connection, first: str) -> None:
+    bulk = "INSERT INTO outbox.job (topic, entity_key, payload) SELECT 'a', n, '{}' FROM generate_series(1, 50) n"
+    async with owner.transaction(force_rollback=True):
+        await owner.execute(COUNT_LOCK_READS.encode())
+        await commit(owner, [first, bulk, bulk, KEYED])
+        assert await value(owner, "SELECT current_setting('test.reads')") == "x"
+
+
+async def test_prepared_transaction_is_checked_when_it_is_prepared(app: Connection) -> None:
+    await app.execute(f"BEGIN; {JOB}; {WRITE}; PREPARE TRANSACTION 'correct'".encode())
+    await app.execute(b"COMMIT PREPARED 'correct'")
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
+        await app.execute(f"BEGIN; {JOB}; PREPARE TRANSACTION 'alone'".encode())
+
+
+@pytest.mark.needs("pgbouncer")
+async def test_pooled_clients_do_not_affect_each_other(owner: Connection, strict_dsn: str, sandbox: Sandbox) -> None:
+    with pgbouncer(sandbox, strict_dsn, further="default_pool_size = 1\n") as pooled:
+        for statements in ([WRITE, KEYED], [SKIP, JOB], [JOB, IMMEDIATE, WRITE]):
+            async with connected(pooled) as one, connected(pooled) as other:
+                await commit(one, statements)
+                with pytest.raises(errors.CheckViolation, match="job_without_write"):
+                    await other.execute(JOB.encode())
+    assert await value(owner, "SELECT count(*) FROM outbox.job WHERE destination = 'billing'") == 3
+
+
+async def test_documented_statements_insert_a_job_alone(owner: Connection) -> None:
+    for name in ("on", "skip"):
+        await owner.execute(snippet("docs/produce/strict-mode.md", name).encode())
+    assert await column(owner, "SELECT DISTINCT topic FROM outbox.job") == ["report.requested"]
+
+
+async def test_schema_only_dump_leaves_the_mode_off_until_it_is_set_again(
+    strict_dsn: str, postgres: Postgres, new_database: str, tmp_path: Path
+) -> None:
+    dump(postgres, strict_dsn, tmp_path / "dump", "--schema-only")
+    restore(postgres, tmp_path / "dump", new_database)
+    await migrate(new_database)
+    async with connected(new_database) as loaded:
+        plan = await column(loaded, f"EXPLAIN ANALYZE {KEYED}")
+        assert [line.partition(":")[0] for line in plan if line.startswith("Trigger")] == ["Trigger job_route"]
+        await loaded.execute(b"SELECT outbox.set_strict_mode('error')")
+        with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+            await loaded.execute(KEYED.encode())
+
+
+@pytest.mark.parametrize("options", [[], ["--inserts"]])
+async def test_restored_jobs_are_not_checked(
+    owner: Connection, strict_dsn: str, postgres: Postgres, tmp_path: Path, options: list[str]
+) -> None:
+    await commit(owner, [SKIP, KEYED, TWICE])
+    dump(postgres, strict_dsn, tmp_path / "dump", "--data-only", "--table=outbox.job", *options)
+    await owner.execute(b"TRUNCATE outbox.job")
+    restore(postgres, tmp_path / "dump", strict_dsn)
+    assert await value(owner, "SELECT count(*) FROM outbox.job") == 4
+
+
+async def test_timer_and_snapshot_jobs_are_not_checked(owner: Connection) -> None:
+    await owner.execute(b"SELECT outbox.schedule('order.late', 'twice', now(), to_json('{}'::text), 'order-1')")
+    assert await value(owner, "SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer WHERE name = 'twice'))")
+    assert await value(owner, "SELECT outbox.capture_snapshot(ROW(7)::captured)")
+
+
+async def test_copies_of_a_routed_job_are_not_checked(owner: Connection) -> None:
+    """The job is routed in its own transaction, so only the calling function identifies its copy as the relay's."""
+    async with owner.transaction(force_rollback=True):
+        await commit(owner, ["UPDATE outbox.destination SET topics = '{}'", SKIP, TWICE, SKIP.replace("= on", "= off")])
+        await owner.execute(b"UPDATE outbox.destination SET topics = '{*}'")
+        await owner.execute(b"SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))")
+        assert await value(owner, "SELECT count(*) FROM outbox.job") == 2
 
 
 async def test_producer_cannot_change_the_mode(app: Connection) -> None:

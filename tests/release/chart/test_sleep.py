@@ -14,6 +14,7 @@ from tests.release.chart.pod import get_manifest, pod_specs
 from tests.release.chart.values import SLEEP_VALUES, TOKEN, WITH_PORTAL
 from tests.support.chart.helm import CHART, Engine, Helm4
 from tests.support.configuration import merge_groups
+from tests.support.queries import until
 from tests.support.receiver import Receiver, status
 
 OWN_ADDRESS = {"config": merge_groups(WITH_PORTAL["config"], {"web": {"wake_url": "https://own.example"}})}
@@ -89,6 +90,20 @@ def test_helm_test_gets_the_wake_option_only_with_a_service_and_a_token(
 ) -> None:
     pod = pod_specs(engine.render(SLEEP_VALUES | {"test": {"destination": "billing"}} | changed))["Pod relay-deliver"]
     assert pod["containers"][0]["args"][2:] == ["billing", *flags]
+
+
+async def test_helm_test_passes_in_strict_mode(several, tmp_path: Path) -> None:
+    dsn = several("strict")["strict"]
+    (tmp_path / "relay.yaml").write_text(json.dumps({"database": {"dsn": dsn}}))
+    argv, environment = (
+        [sys.executable, CHART / "files/deliver.py", "billing"],
+        {"RELAY_CONFIG": f"{tmp_path}/relay.yaml"},
+    )
+    async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
+        await connection.execute("SELECT outbox.set_strict_mode('error')")
+        script = await asyncio.create_subprocess_exec(*argv, env=environment)
+        await until(connection, "WITH delivered AS (DELETE FROM outbox.job RETURNING 1) SELECT count(*) FROM delivered")
+        assert await script.wait() == 0
 
 
 @pytest.mark.parametrize(("name", "path", "answer"), [("", "/wake", 202), ("north", "/wake/north", 401)])

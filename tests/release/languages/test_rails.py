@@ -20,6 +20,27 @@ pytestmark = pytest.mark.timeout(300)
 
 PASSED = "1 runs, 1 assertions, 0 failures, 0 errors"
 PAY = "bin/rails runner 'Order.create!.pay!'"
+STRICT_TESTS = """
+require "test_helper"
+
+class EncodingTest < ActiveSupport::TestCase
+  test "to_json is rejected" do
+    error = assert_raises(ActiveRecord::StatementInvalid) { OutboxJob.enqueue("order.paid", { id: 1 }.to_json) }
+    assert_match "payload_encoded_twice", error.message
+  end
+end
+
+class CommittingTest < ActiveSupport::TestCase
+  self.use_transactional_tests = false
+  teardown { OutboxJob.delete_all }
+
+  test "only a job outside the transaction is rejected" do
+    Order.create!.pay!
+    error = assert_raises(ActiveRecord::StatementInvalid) { OutboxJob.enqueue("order.paid", { id: 1 }) }
+    assert_match "job_without_write", error.message
+  end
+end
+"""
 
 
 @pytest.fixture
@@ -32,6 +53,22 @@ def app(server: Postgres, tmp_path: Path) -> RailsApp:
 def test_guide_yields_an_application_whose_test_passes(app: RailsApp) -> None:
     app.follow_guide()
     assert PASSED in app.shell(snippet(PAGE, "test"))
+
+
+def test_guide_passes_in_strict_mode_which_rejects_mistakes(app: RailsApp) -> None:
+    app.follow_guide()
+    opening = "class ActiveSupport::TestCase\n"
+    app.replace("test/test_helper.rb", opening, opening + snippet("docs/produce/strict-mode.md", "rails"))
+    app.write("test/models/strict_test.rb", STRICT_TESTS)
+    assert "3 runs, 7 assertions, 0 failures, 0 errors" in app.shell(snippet(PAGE, "test"))
+
+
+def test_structure_sql_does_not_turn_on_strict_mode(app: RailsApp) -> None:
+    app.follow_guide()
+    app.column("SELECT outbox.set_strict_mode('error')")
+    app.shell("""bin/rails db:schema:dump db:reset; bin/rails runner 'OutboxJob.enqueue("order.paid", { id: 1 })'""")
+    assert "job_strict_mode" in (app.folder / "db/structure.sql").read_text()
+    assert app.column("SELECT topic FROM outbox.job") == ["order.paid"]
 
 
 def test_migration_keeps_the_script_out_of_the_console_and_the_log(app: RailsApp) -> None:

@@ -47,6 +47,7 @@ DROP FUNCTION IF EXISTS shop.announce_order CASCADE;
 TRUNCATE outbox.job, outbox.timer, shop.orders RESTART IDENTITY;
 INSERT INTO shop.orders VALUES (13, 'new'), (42, 'new');
 ALTER TABLE outbox.job ENABLE TRIGGER aa_assert_locked;
+SELECT outbox.set_strict_mode('error');
 DROP SEQUENCE IF EXISTS shop.last_id, shop.order_id;
 DROP TABLE IF EXISTS shop.enqueued_event;
 """
@@ -62,7 +63,7 @@ def _shop(postgres: Postgres, template: str) -> str:
 
 @pytest.fixture
 def shop_owner(_shop: str) -> str:
-    """Resets the shop database, and returns its superuser DSN."""
+    """Resets the shop database, which is in strict mode, and returns its superuser DSN."""
     with psycopg.connect(_shop, autocommit=True) as connection:
         connection.execute(EMPTY)
     return _shop

@@ -154,6 +154,7 @@ async def test_django_wakes_after_the_outermost_commit(shop_owner: str, monkeypa
 
         def write() -> None:
             with contextlib.closing(connections["default"]), transaction.atomic():
+                connections["default"].cursor().execute("DELETE FROM orders WHERE id = 42")
                 waking["with_django"](Job("order.deleted", "{}", destination="billing"))
                 assert (waking["waker"].flush(30), relay.arrivals) == (True, [])
 

@@ -32,6 +32,14 @@ JOB = Job("order.deleted", "{}", destination="billing")
 
 
 @pytest.fixture
+def shop(shop: str, shop_owner: str) -> str:
+    """The shop without strict mode, because the wake examples leave out the application's change."""
+    with psycopg.connect(shop_owner) as connection:
+        connection.execute("SELECT outbox.set_strict_mode('off')")
+    return shop
+
+
+@pytest.fixture
 async def relay(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
     """A fake relay that accepts wake requests. Sets OUTBOX_URL and WAKE_TOKEN, which the documented examples read."""
     async with Receiver(answer=status(202)) as server:

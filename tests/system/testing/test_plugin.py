@@ -25,6 +25,11 @@ INSERT = b"INSERT INTO outbox.job (topic, payload, max_attempts) VALUES ('order.
 KEYED = b"INSERT INTO outbox.job (topic, payload, idempotency_key) VALUES ('order.paid', '{}', 'order-42')"
 TIMER = b"SELECT outbox.schedule('reminder', %s, now() + %s::interval, '[1]', tenant => %s)"
 PASSWORD = "p%40ss-of-the-ci"
+LONE_JOB = """
+def test_a_lone_job_is_rejected(outbox, outbox_dsn):
+    with pytest.raises(psycopg.IntegrityError, match="job_without_write"), psycopg.connect(outbox_dsn) as connection:
+        connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+"""
 PARALLEL = """
 import os
 
@@ -160,14 +165,19 @@ def test_documented_example_tests_pass(new_database: str, tmp_path: Path) -> Non
     for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
         (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
     (tmp_path / "test_timers.py").write_text(snippet("docs/produce/testing.md", "timers"))
+    # Only these two modules are strict, so the receiver's lone job also shows that the mode ends with each test.
+    for name in ("test_producer.py", "test_timers.py"):
+        with (tmp_path / name).open("a") as module:
+            module.write(f"import pytest\n{snippet('docs/produce/strict-mode.md', 'pytest')}{LONE_JOB}")
     (tmp_path / "shop.py").write_text(blocks("docs/receive/flask.md", "python")[0])
     with psycopg.connect(new_database) as connection:
         connection.execute(outbox_receiver.SCHEMA.encode())
+        connection.execute(snippet("docs/produce/README.md", "table").encode())
         connection.execute("CREATE TABLE payment (order_id bigint NOT NULL, total numeric NOT NULL)")
     parts = {key: str(value) for key, value in conninfo_to_dict(new_database).items()}
     libpq = {"PGHOST": parts["host"], "PGPORT": parts["port"], "PGUSER": parts["user"], "PGDATABASE": parts["dbname"]}
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database, **libpq)
-    assert printed.splitlines()[-1].startswith("4 passed"), printed
+    assert printed.splitlines()[-1].startswith("6 passed"), printed
 
 
 @pytest.mark.long

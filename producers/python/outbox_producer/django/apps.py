@@ -17,6 +17,7 @@ from django.db.models.signals import post_migrate, pre_migrate
 from outbox_producer.django.isolation import isolate_tests
 from outbox_producer.django.routing import APP_LABEL, is_outbox_allowed, needs_routing_warning
 from outbox_producer.django.schema import install
+from outbox_producer.django.strict_mode import apply_test_strict_mode
 
 #: Django's migration plan: a list of (migration, is_backwards) pairs.
 Plan = Sequence[tuple[Any, bool]]
@@ -43,6 +44,8 @@ def _before_migrations(plan: Plan | None = None, **options: Any) -> None:
 def _after_migrations(plan: Plan | None = None, **options: Any) -> None:
     if _applies_script(plan):
         _install(**options)
+    if is_outbox_allowed(options["using"]):
+        apply_test_strict_mode(connections[options["using"]])
 
 
 def _applies_script(plan: Plan | None) -> bool:

@@ -105,7 +105,8 @@ SELECT 'trigger', concat(r.relname, '.', t.tgname),
               CASE t.tgenabled WHEN 'O' THEN '' WHEN 'R' THEN ', with ENABLE REPLICA' ELSE ', not enabled for every session' END)
   FROM relation r
   JOIN pg_trigger t ON t.tgrelid = r.oid
- WHERE NOT t.tgisinternal
+ -- outbox.set_strict_mode adds and removes this trigger.
+ WHERE NOT t.tgisinternal AND (r.relname, t.tgname) <> ('job', 'job_strict_mode')
  UNION ALL
 SELECT 'function', p.oid::regprocedure::text, md5(pg_get_functiondef(p.oid))
   FROM routine p
