@@ -103,8 +103,10 @@ GRANT SELECT, INSERT, UPDATE         ON outbox.mutex           TO outbox_relay;
 GRANT SELECT,         UPDATE, DELETE ON outbox.timer           TO outbox_relay;
 GRANT SELECT                         ON outbox.snapshot        TO outbox_relay;
 GRANT SELECT                         ON outbox.truncation      TO outbox_relay;
-GRANT SELECT                         ON outbox.strict_mode     TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
+
+-- Only `relay check` reads this table.
+GRANT SELECT ON outbox.current_strict_mode TO outbox_relay;
 
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 -- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.

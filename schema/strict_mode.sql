@@ -2,18 +2,20 @@
 --
 -- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
--- The mode is on only if outbox.strict_mode has a row and outbox.job has the trigger job_strict_mode. Without the
--- trigger, an INSERT costs nothing extra. A schema-only dump contains the trigger but not the row, so loading a dump
--- never turns the mode on.
+-- The mode is on only if outbox.current_strict_mode has a row and outbox.job has the trigger job_strict_mode. Without
+-- the trigger, an INSERT costs nothing extra. A schema-only dump contains the trigger but not the row, so loading such
+-- a dump never turns the mode on.
 
-CREATE TABLE outbox.strict_mode (
+-- The name must sort before `job`. The trigger depends on this table, and `pg_restore --clean` drops tables in reverse
+-- order of their names, from a dump that may not contain the trigger.
+CREATE TABLE outbox.current_strict_mode (
     latest boolean NOT NULL DEFAULT true,
     mode   text    NOT NULL,
-    CONSTRAINT strict_mode_pkey PRIMARY KEY (latest),
-    CONSTRAINT strict_mode_is_one_row CHECK (latest)
+    CONSTRAINT current_strict_mode_pkey PRIMARY KEY (latest),
+    CONSTRAINT current_strict_mode_is_one_row CHECK (latest)
 );
 
-COMMENT ON TABLE outbox.strict_mode IS 'Has a row while strict mode is on. Change it with outbox.set_strict_mode.';
+COMMENT ON TABLE outbox.current_strict_mode IS 'Has a row while strict mode is on; see outbox.set_strict_mode.';
 
 -- Inserting a row queues a check for the commit. A deferred trigger on outbox.job itself would fire for every row, and
 -- would block a TRUNCATE of that table while it is pending.
@@ -43,17 +45,17 @@ BEGIN
         IF enabled IS NOT NULL THEN
             EXECUTE format('DROP TRIGGER IF EXISTS job_strict_mode ON %s', job);
         END IF;
-        DELETE FROM outbox.strict_mode s WHERE s.latest;
+        DELETE FROM outbox.current_strict_mode s WHERE s.latest;
         RETURN mode;
     END IF;
     IF enabled IS DISTINCT FROM 'O' THEN
         -- The WHEN clause keeps the trigger from firing in a database that was loaded from a schema-only dump.
         EXECUTE format('CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON %s REFERENCING NEW TABLE AS inserted '
-                       'FOR EACH STATEMENT WHEN (pg_relation_size(''outbox.strict_mode'') > 0) '
+                       'FOR EACH STATEMENT WHEN (pg_relation_size(''outbox.current_strict_mode'') > 0) '
                        'EXECUTE FUNCTION outbox.strict_check_insert()', job);
     END IF;
-    IF NOT EXISTS (SELECT FROM outbox.strict_mode s WHERE s.mode = set_strict_mode.mode) THEN
-        INSERT INTO outbox.strict_mode (mode) VALUES (set_strict_mode.mode)
+    IF NOT EXISTS (SELECT FROM outbox.current_strict_mode s WHERE s.mode = set_strict_mode.mode) THEN
+        INSERT INTO outbox.current_strict_mode (mode) VALUES (set_strict_mode.mode)
             ON CONFLICT (latest) DO UPDATE SET mode = excluded.mode;
     END IF;
     RETURN mode;
@@ -67,7 +69,7 @@ CREATE FUNCTION outbox.strict_level() RETURNS text
     LANGUAGE sql STABLE
     SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT s.mode FROM outbox.strict_mode s
+    SELECT s.mode FROM outbox.current_strict_mode s
      WHERE nullif(current_setting('outbox.skip_strict_mode', true), '')::boolean IS NOT TRUE
 $$;
 
@@ -95,7 +97,7 @@ BEGIN
            AND (l.locktype = 'advisory'
                 OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
                    AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure',
-                                                'outbox.strict_mode', 'outbox.strict_commit']::regclass[])
+                                                'outbox.current_strict_mode', 'outbox.strict_commit']::regclass[])
                    AND NOT EXISTS (SELECT
                                      FROM pg_class c
                                     WHERE c.oid = l.relation
@@ -188,7 +190,8 @@ BEGIN
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;
-    IF job.entity_key IS NOT NULL THEN
+    -- At stricter isolation levels, the later write is enough: one of two concurrent writers of a row fails.
+    IF job.entity_key IS NOT NULL AND current_setting('transaction_isolation') LIKE 'read %' THEN
         IF outbox.strict_activity('locked') = 'none' THEN
             PERFORM outbox.strict_report('job_before_lock', job.topic);
         END IF;

@@ -260,8 +260,8 @@ class Outbox:
             jobs, self._jobs = self._jobs, None
         if jobs is not None:
             with contextlib.closing(jobs):
-                _retry_on_lock_timeout(jobs.end_strict_mode)
                 self._replica.serve({})
+                _retry_on_lock_timeout(jobs.end_strict_mode)
                 _retry_on_lock_timeout(jobs.delete_undelivered)
 
     def close(self) -> None:

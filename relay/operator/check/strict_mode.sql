@@ -2,7 +2,7 @@
 --
 -- locks   none.
 SELECT s.mode
-  FROM outbox.strict_mode s
+  FROM outbox.current_strict_mode s
  WHERE EXISTS (SELECT
                  FROM pg_trigger t
                 WHERE t.tgrelid = 'outbox.job'::regclass AND t.tgname = 'job_strict_mode' AND t.tgenabled IN ('O', 'A'))

@@ -75,7 +75,7 @@ async def test_disarm_copy_truncates_every_table_except_migration_operation_and_
     """Add each new table to copy_truncate.sql, unless a copy needs its rows and they cannot cause a delivery."""
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
     emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
-    assert tables - set(emptied) == {"migration", "operation", "strict_mode", "strict_commit"}
+    assert tables - set(emptied) == {"migration", "operation", "current_strict_mode", "strict_commit"}
 
 
 async def test_disarm_copy_dry_run_reports_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:

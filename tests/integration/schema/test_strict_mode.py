@@ -71,6 +71,8 @@ CORRECT = {
     "immediate constraints first": [IMMEDIATE, JOB, WRITE],
     "immediate constraints in between": [JOB, IMMEDIATE, IMMEDIATE, WRITE],
     "immediate constraints in a savepoint": [JOB, "SAVEPOINT s", IMMEDIATE, "ROLLBACK TO s", WRITE],
+    "write last at repeatable read": ["SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", KEYED, WRITE],
+    "exception block": [f"DO $$ BEGIN {JOB}; EXCEPTION WHEN unique_violation THEN NULL; END $$", WRITE],
     "timer alone": ["SELECT outbox.schedule('order.late', 'order-1', now(), '{}', 'order-1')"],
     "timer as the change": ["SELECT outbox.unschedule('order.late', 'order-1')", JOB],
     "capture": ["INSERT INTO captured VALUES (1)"],
@@ -82,6 +84,7 @@ MISTAKES = {
     "alone": ("job_without_write", [JOB]),
     "only a read": ("job_without_write", ["SELECT FROM orders", JOB]),
     "only a sequence": ("job_without_write", ["SELECT nextval('numbers')", JOB]),
+    "serializable read": ("job_without_write", ["SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", "TABLE orders", KEYED]),
     "only a lock": ("job_without_write", [LOCK, KEYED]),
     "enqueue_ordered alone": ("job_without_write", [ORDERED]),
     "alone with an expiry": (
@@ -223,6 +226,12 @@ async def test_many_inserts_read_the_locks_once(owner: Connection, first: str) -
         assert await value(owner, "SELECT current_setting('test.reads')") == "x"
 
 
+async def test_each_transaction_of_a_procedure_is_checked(app: Connection, owner: Connection) -> None:
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
+        await app.execute(f"DO $$ BEGIN {JOB}; {WRITE}; COMMIT; {JOB}; COMMIT; {WRITE}; END $$".encode())
+    assert await value(owner, "SELECT count(*) FROM outbox.job WHERE destination = 'billing'") == 1
+
+
 async def test_prepared_transaction_is_checked_when_it_is_prepared(app: Connection) -> None:
     await app.execute(f"BEGIN; {JOB}; {WRITE}; PREPARE TRANSACTION 'correct'".encode())
     await app.execute(b"COMMIT PREPARED 'correct'")
@@ -270,6 +279,16 @@ async def test_restored_jobs_are_not_checked(
     await owner.execute(b"TRUNCATE outbox.job")
     restore(postgres, tmp_path / "dump", strict_dsn)
     assert await value(owner, "SELECT count(*) FROM outbox.job") == 4
+
+
+async def test_dump_without_the_mode_can_replace_a_database_in_strict_mode(
+    postgres: Postgres, copy: str, tmp_path: Path
+) -> None:
+    dump(postgres, copy, tmp_path / "dump")
+    async with connected(copy) as staging:
+        await staging.execute(b"SELECT outbox.set_strict_mode('error')")
+        restore(postgres, tmp_path / "dump", copy, "--clean")
+        await staging.execute(KEYED.encode())
 
 
 async def test_timer_and_snapshot_jobs_are_not_checked(owner: Connection) -> None:

@@ -52,7 +52,7 @@ async def test_relay_inserts_and_resends_its_jobs_in_strict_mode(
         await relay.succeed("resume", "billing")
         await until(connection, IDLE)
         first = await column(connection, "SELECT min(id)::text FROM outbox.job WHERE destination = 'billing'")
-        await relay.succeed("dead", "redrive", *first)
+        await relay.succeed("dead", "redrive", *first, "--yes", "--force")
         await relay.succeed("replay", "--destination", "search", "--since", "1h", "--yes")
         await until(connection, IDLE)
         relay.configure(destinations | {"archive": {"url": receiver.url("/archive"), "topics": ["orders.*"]}})

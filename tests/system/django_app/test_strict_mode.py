@@ -39,4 +39,4 @@ def test_tests_run_in_strict_mode(strict: Project, options: list[str]) -> None:
 
 def test_migrate_leaves_strict_mode_off(strict: Project) -> None:
     strict.manage("migrate")
-    assert strict.query("SELECT mode FROM outbox.strict_mode") == []
+    assert strict.query("SELECT mode FROM outbox.current_strict_mode") == []
