@@ -154,7 +154,8 @@ BEGIN
         RETURN NULL;
     END IF;
 
-    FOR job IN SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
+    FOR job IN
+        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
     LOOP
         BEGIN
             is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
@@ -167,7 +168,8 @@ BEGIN
         END IF;
     END LOOP;
 
-    SELECT i.topic, i.entity_key INTO job FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
+    SELECT i.topic, i.entity_key INTO job
+      FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;

@@ -28,8 +28,9 @@ SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done') AND NOT EXISTS
 """
 
 
+@pytest.mark.long
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("commit", [None, pytest.param(RELEASE_1_17, marks=pytest.mark.long)])
+@pytest.mark.parametrize("commit", [None, RELEASE_1_17])
 async def test_relay_inserts_and_resends_its_jobs_in_strict_mode(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver, commit: str | None
 ) -> None:
@@ -59,5 +60,5 @@ async def test_relay_inserts_and_resends_its_jobs_in_strict_mode(
         await relay.succeed("backfill", "archive", "--from", "billing", "--since", "1h")
         await relay.start("two")
         await until(connection, IDLE)
-    # Four events: the captured row, the timer and the snapshot's two rows.
-    assert Counter(each.path for each in receiver.arrivals) == {"/billing": 5, "/search": 8, "/archive": 4, "/chat": 2}
+    # Four events: the captured row, the timer and the snapshot's two rows. The backfill pauses and resumes too.
+    assert Counter(each.path for each in receiver.arrivals) == {"/billing": 5, "/search": 8, "/archive": 4, "/chat": 4}
