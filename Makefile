@@ -37,7 +37,9 @@ endef
 
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 # uv takes a quarter of pip's time. It does not read pip's configuration, so pip takes over if uv finds no index.
-install = $(UV) pip install --quiet --compile-bytecode --python $(BIN)/python $(1) 2>/dev/null || $(PIP) $(1)
+# The requirements files list every dependency. Without --no-deps, Debian 12's pip rejects a dependency with an extra,
+# such as PyJWT[crypto], as not pinned.
+install = $(UV) pip install --quiet --compile-bytecode --python $(BIN)/python $(1) 2>/dev/null || $(PIP) --no-deps $(1)
 
 # `python3 -m venv` may have left a .venv of an older Python, such as the 3.9 of macOS. It is replaced.
 TOO_OLD := $(filter True,$(shell $(BIN)/python -c 'import sys; print(sys.version_info < (3, 11))' 2>/dev/null))

@@ -56,7 +56,7 @@ def _environment(requirements: Path) -> Path:
 
     def create(folder: Path) -> None:
         subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-        install(folder / "bin/python", "--require-hashes", "-r", requirements)
+        install(folder / "bin/python", "--no-deps", "--require-hashes", "-r", requirements)
 
     digest = hashlib.sha256(requirements.read_bytes()).hexdigest()
     return ensure_cached(CACHE / "releases" / f"venv-{digest[:12]}", create)
