@@ -64,7 +64,10 @@ class Server:
             status = (await self._send("GET /v1/status")).json()
             [search] = [each["status"] for each in status["destinations"] if each["status"]["name"] == "search"]
             blocked = re.search(r'^relay_lanes_blocked\{.*"dead".*\} 1', await self._page(), re.MULTILINE)
-            return bool(blocked and search["last_5_min"] and search["condition"] and search["condition"]["error"])
+            # The backlog's rate of change needs a stored count that is at least 2 s old.
+            has_trend = search["outlook"] and search["outlook"]["change_per_s"] is not None
+            has_error = search["condition"] and search["condition"]["error"]
+            return bool(blocked and search["last_5_min"] and has_error and has_trend)
 
         await eventually(complete)
 
