@@ -986,10 +986,12 @@ COMMENT ON FUNCTION outbox.skip_capture IS 'Lets the rest of this transaction ch
 
 -- Inserts a job for an existing row, with the topic <topic>.created. In the payload shape `change`, its `op` is
 -- "snapshot". The job goes to all subscribers or, if `destination` is given, only to that destination, which cannot be
--- an endpoint. The caller must lock the row first, or this event could be delivered after the event for a newer change:
+-- an endpoint. Returns false if the job goes to capture-fault instead.
+--
+-- The caller must lock the row first, or this event could be delivered after the event for a newer change:
 --
 --   WITH batch AS MATERIALIZED (SELECT t.*::orders AS r FROM orders t WHERE id > 0 ORDER BY id LIMIT 500 FOR SHARE)
---   SELECT count(outbox.capture_snapshot(r, 'search')) FROM batch;
+--   SELECT count(*) FILTER (WHERE outbox.capture_snapshot(r, 'search')) FROM batch;
 CREATE FUNCTION outbox.capture_snapshot(table_row anyelement, destination text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -1002,11 +1004,12 @@ BEGIN
     INSERT INTO outbox.job (topic, entity_key, tenant, destination, payload)
     VALUES (d.topic || '.created', d.topic || ':' || e.id, e.tenant,
             CASE WHEN e.fault THEN 'capture-fault' ELSE capture_snapshot.destination END, e.payload);
-    RETURN true;
+    RETURN e.fault IS NOT TRUE;
 END
 $$;
 
-COMMENT ON FUNCTION outbox.capture_snapshot IS 'Inserts the job for an existing row of a captured table, and returns true.';
+COMMENT ON FUNCTION outbox.capture_snapshot IS
+    'Inserts the job for an existing row of a captured table. Returns false if the job is held at capture-fault.';
 
 -- Returns the payload that inserting this row would produce, without writing anything:
 --

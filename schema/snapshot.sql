@@ -207,10 +207,11 @@ $$;
 -- The function skips locked rows instead of waiting, so it cannot deadlock on them. It stops sending after 100 ms,
 -- because rows can be large. The output parameters are:
 --
---   sent        total rows sent by all steps; null if the snapshot was canceled
---   sent_now    rows sent by this step
+--   sent        total rows sent by all steps, excluding `held`; null if the snapshot was canceled
+--   sent_now    rows sent or held by this step
 --   locked      rows that this step skipped because they were locked; a later step retries them
 --   restarted   whether the snapshot started over, because the capture or the type of its key changed
+--   held        total rows whose jobs went to capture-fault; 0 if an earlier call finished the snapshot
 --
 -- outbox.snapshot.progress has the fields below. A primary key is stored as an array of its columns' text values, and
 -- the function's SET clauses keep their format stable.
@@ -220,12 +221,14 @@ $$;
 --           events
 --   after   the highest key read so far
 --   queue   up to 1,000 keys that have been read but not yet sent
+--   held    the number of rows held so far
 --
 -- locks   ROW SHARE on the table, and FOR SHARE on the rows that are sent.
 -- index   the table's primary key. If that is not a B-tree, as with WITHOUT OVERLAPS, a B-tree on the same columns.
 CREATE FUNCTION outbox.snapshot_step(
     tbl regclass, destination text, most integer,
-    OUT sent bigint, OUT sent_now bigint, OUT locked bigint, OUT restarted boolean, OUT finished boolean
+    OUT sent bigint, OUT sent_now bigint, OUT locked bigint, OUT restarted boolean, OUT finished boolean,
+    OUT held bigint
 )
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -263,9 +266,11 @@ DECLARE
     queue jsonb;
     room integer;
     page jsonb;
+    held_now bigint;
 BEGIN
     SELECT * INTO state FROM outbox.snapshot_lock(tbl, destination, false);
-    SELECT state.sent, 0, 0, false, state.finished_at IS NOT NULL INTO sent, sent_now, locked, restarted, finished;
+    SELECT state.sent, 0, 0, false, state.finished_at IS NOT NULL, coalesce((state.progress ->> 'held')::bigint, 0)
+      INTO sent, sent_now, locked, restarted, finished, held;
     IF sent IS NULL OR finished THEN
         RETURN;
     END IF;
@@ -319,6 +324,7 @@ BEGIN
     ELSE
         restarted := state.progress <> '{}';
         sent := 0;
+        held := 0;
         queue := '[]';
         EXECUTE format('SELECT jsonb_build_array(%s) FROM %s%s t ORDER BY %s LIMIT 1',
                        key.texts, only_word, name, key.descending) INTO last_key;
@@ -344,24 +350,29 @@ BEGIN
         WITH tried AS MATERIALIZED (
             SELECT q.key, q.place,
                    CASE WHEN q.place > 1 AND (q.place > $3 OR pg_catalog.clock_timestamp() > $4) THEN 'later'
-                        WHEN (SELECT outbox.capture_snapshot(l.r, $2)
-                                FROM (SELECT t.*::%2$s AS r FROM %1$s%2$s t WHERE (%3$s) = (%4$s) FOR SHARE SKIP LOCKED) l)
-                            THEN 'sent'
-                        WHEN (SELECT true FROM %1$s%2$s t WHERE (%3$s) = (%4$s)) THEN 'locked'
+                        ELSE coalesce(
+                            (SELECT CASE WHEN outbox.capture_snapshot(l.r, $2) THEN 'sent' ELSE 'held' END
+                               FROM (SELECT t.*::%2$s AS r FROM %1$s%2$s t WHERE (%3$s) = (%4$s) FOR SHARE SKIP LOCKED) l),
+                            (SELECT 'locked' FROM %1$s%2$s t WHERE (%3$s) = (%4$s)))
                    END AS outcome
               FROM pg_catalog.jsonb_array_elements($1) WITH ORDINALITY q (key, place))
-        SELECT pg_catalog.count(*) FILTER (WHERE outcome = 'sent'), pg_catalog.count(*) FILTER (WHERE outcome = 'locked'),
-               coalesce(pg_catalog.jsonb_agg(key ORDER BY outcome = 'locked', place) FILTER (WHERE outcome <> 'sent'), '[]')
+        SELECT pg_catalog.count(*) FILTER (WHERE outcome IN ('sent', 'held')),
+               pg_catalog.count(*) FILTER (WHERE outcome = 'held'), pg_catalog.count(*) FILTER (WHERE outcome = 'locked'),
+               coalesce(pg_catalog.jsonb_agg(key ORDER BY outcome = 'locked', place)
+                            FILTER (WHERE outcome IN ('later', 'locked')), '[]')
           FROM tried$step$, only_word, name, key.columns, pg_catalog.format(key.value, 'q.key'))
-       INTO sent_now, locked, queue USING queue, destination, most, pg_catalog.clock_timestamp() + interval '100 ms';
+       INTO sent_now, held_now, locked, queue
+      USING queue, destination, most, pg_catalog.clock_timestamp() + interval '100 ms';
     PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 
-    sent := sent + sent_now;
+    sent := sent + sent_now - held_now;
+    held := held + held_now;
     finished := last_key IS NULL AND queue = '[]';
     PERFORM outbox.snapshot_save(
         tbl, destination,
         CASE WHEN finished THEN '{}'
-             ELSE jsonb_build_object('of', identity, 'last', last_key, 'after', after_key, 'queue', queue) END,
+             ELSE jsonb_build_object('of', identity, 'last', last_key, 'after', after_key, 'queue', queue,
+                                     'held', held) END,
         sent);
 END
 $$;

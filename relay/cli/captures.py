@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from relay.captures.explanation import map_remedies, snapshot_command
-from relay.captures.listing import defined_captures, list_captures
+from relay.captures.listing import defined_captures, faulty_jobs_advice, list_captures
 from relay.cli import output
 from relay.cli.groups import SuggestingGroup
 from relay.cli.lists import ListResult, print_list
@@ -16,7 +16,7 @@ from relay.cli.options import add_options, destination_option, dry_run_option, j
 from relay.cli.printing import print_notice, scope_commands
 from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
 from relay.config import Settings
-from relay.model.captures import EVENTS, SHAPES, Capture
+from relay.model.captures import ERROR_DESTINATION, EVENTS, SHAPES, Capture
 from relay.operator.captures import tables
 from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG, Snapshot
 from relay.text.counts import pluralize
@@ -265,6 +265,9 @@ async def snapshot(
                 return
             result = await sender.run(backlog)
     text = f"{name}: snapshot finished, {pluralize(result.sent, 'row')} queued for {destination or 'its subscribers'}"
+    if result.held:
+        text += f", {pluralize(result.held, 'row')} held at {ERROR_DESTINATION}"
+        _warn(faulty_jobs_advice(result.held, cap=None))
     output.print_result(result, text, json=as_json)
 
 

@@ -40,10 +40,12 @@ async def read_compression(database: Database) -> Compression:
 
 async def change_compression(database: Database, section: DatabaseSection, *, enabled: bool) -> Compression:
     """Enables or disables compression. Raises RelayError if the user is not the owner, or a replica is too old."""
-    current = await read_compression(database)
-    if current.enabled == enabled:
+    [row] = await database.fetch("compression_enabled", {})
+    current = Compression(row.is_enabled, row.algorithm)
+    # Releases 1.17 and 1.18 enable compression without setting toast_tuple_target.
+    if current.enabled == enabled and (row.has_tuple_target or not enabled):
         return current
-    if enabled and (older := await _older_replicas(database)):
+    if enabled and not current.enabled and (older := await _older_replicas(database)):
         raise RelayError(
             f"nothing was changed: replicas before release 1.17 are running or visiting ({join_names(older)}), and "
             "could run out of memory on compressed payloads; upgrade all replicas first"

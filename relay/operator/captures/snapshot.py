@@ -30,12 +30,16 @@ _PROGRESS_INTERVAL_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class SnapshotResult:
-    """A finished snapshot. `sent` is the total row count, including the `sent_before` rows sent by earlier runs."""
+    """A finished snapshot. `sent` is the number of rows queued, including the `sent_before` rows of earlier runs.
+
+    `held` is the number of additional rows that could not be sent. Their jobs wait at the destination capture-fault.
+    """
 
     table: str
     destination: str | None
     sent: int
     sent_before: int
+    held: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +79,7 @@ class Snapshot:
         self._table = table
         self._destination = destination
         self._report = report
-        self._sent = self._sent_before = self._estimated_rows = 0
+        self._sent = self._sent_before = self._held = self._estimated_rows = 0
         self._reported_at_s = time.monotonic()
         self._reported_wait_reasons: set[str] = set()
 
@@ -121,7 +125,7 @@ class Snapshot:
             self._report(f"{self._table.name}: continuing after {pluralize(self._sent, 'row')}")
         while not await self._send(await self._wait_for_capacity(backlog)):
             pass
-        return SnapshotResult(self._table.name, self._destination, self._sent, self._sent_before)
+        return SnapshotResult(self._table.name, self._destination, self._sent, self._sent_before, self._held)
 
     async def abort(self) -> bool:
         """Discards an unfinished snapshot's progress, and returns whether there was one. Inserted jobs are kept."""
@@ -189,7 +193,7 @@ class Snapshot:
                 self._report(
                     f"{self._table.name}: the capture has changed since the last batch, so every row will be sent again"
                 )
-            self._sent = step.sent
+            self._sent, self._held = step.sent, step.held
             if step.finished:
                 return True
             if step.locked and not step.sent_now:

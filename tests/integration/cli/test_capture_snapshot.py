@@ -71,7 +71,7 @@ async def wait_for_stderr(started, sentence: str) -> None:
 async def test_snapshot_sends_every_row_once_in_transactions_of_at_most_500_jobs(run: Relay, shop: Shop):
     fill(shop, 1_200)
     result = await run(*SNAPSHOT, "--json")
-    assert result.json == {"table": "app.orders", "destination": None, "sent": 1_200, "sent_before": 0}
+    assert result.json == {"table": "app.orders", "destination": None, "sent": 1_200, "sent_before": 0, "held": 0}
     assert (
         fetch_value(shop.admin, "SELECT max(n) FROM (SELECT count(*) AS n FROM outbox.job GROUP BY xmin::text) t")
         <= 500
@@ -91,6 +91,31 @@ async def test_finished_snapshot_is_listed_and_the_next_snapshot_starts_over(run
 async def test_snapshot_of_an_empty_table_sends_nothing(run: Relay, shop: Shop):
     fill(shop, 0)
     assert (await run(*SNAPSHOT, "--json")).json["sent"] == 0
+
+
+@pytest.mark.parametrize(
+    ("change", "options"),
+    [("status = repeat('x', 1100000)", "shape => 'row'"), ("status = ''", "columns => '{id}', tenant => 'status'")],
+    ids=["oversized", "empty tenant"],
+)
+async def test_row_held_at_capture_fault_is_not_counted_as_queued(run: Relay, shop: Shop, change, options):
+    shop.owner.execute(f"INSERT INTO orders (status) VALUES ('a'), ('b'); UPDATE orders SET {change} WHERE id = 1")
+    shop.owner.execute(f"SELECT outbox.capture('orders', {options})")
+    result = await run(*SNAPSHOT, "--destination", "search")
+    assert [each.destination for each in shop.events()] == ["capture-fault", "search"]
+    assert result.out == "app.orders: snapshot finished, 1 row queued for search, 1 row held at capture-fault\n"
+    assert "relay job list --destination capture-fault" in result.err
+
+
+@pytest.mark.parametrize(("tenant", "counts"), [("status", (1, 1)), (None, (2, 0))], ids=["resumed", "restarted"])
+async def test_rows_held_by_an_earlier_run_count_unless_the_snapshot_restarts(run: Relay, shop: Shop, tenant, counts):
+    shop.owner.execute("INSERT INTO orders (status) VALUES (''), ('b')")
+    shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'status')")
+    begin(shop)
+    step(shop, 1)
+    shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => %s)", (tenant,))
+    result = (await run(*SNAPSHOT, "--json")).json
+    assert (result["sent"], result["held"]) == counts
 
 
 async def test_snapshot_with_the_destination_option_is_sent_only_to_that_destination(run: Relay, shop: Shop):

@@ -5,13 +5,24 @@ import json
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
 from tests.integration.cli.running import SECRETS, Relay, configure
-from tests.support.databases import run
+from tests.support.databases import connected, run
 from tests.support.heartbeats import keep_replicas_alive
 from tests.support.markdown import snippet
+from tests.support.queries import rows
 
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(repeat('x', 5000)))"
 COMPRESSED = "SELECT pg_column_compression(payload) IS NOT NULL FROM outbox.job ORDER BY id"
+# About 3 kB, which compresses to about 1 kB.
+INSERT_ORDER = """INSERT INTO outbox.job (topic, payload)
+                  SELECT 't', json_agg(md5(n::text) || repeat('x', 100)) FROM generate_series(1, 24) n"""
+HAS_TOASTED = "SELECT pg_relation_size(reltoastrelid) > 0 FROM pg_class WHERE oid = 'outbox.job'::regclass"
+TUPLE_TARGET = """SELECT o.option_value FROM pg_class c, pg_options_to_table(c.reloptions) o
+                   WHERE c.oid = 'outbox.job'::regclass AND o.option_name = 'toast_tuple_target'"""
+ENABLE_AS_IN_1_18 = "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTENDED, ALTER body SET STORAGE EXTENDED"
+SET_OWN_TARGET = "ALTER TABLE outbox.job SET (toast_tuple_target = 900)"
 OLD_REPLICA = "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)"
 OLD_REPLICA += " VALUES ('old', '1.16.0', now(), now(), '{billing}')"
 
@@ -35,6 +46,35 @@ async def test_enable_and_disable_affect_only_new_jobs(relay: Relay, dsn):
         assert result.json["enabled"] == (action == "enable")
         await run(dsn, INSERT)
     assert await run(dsn, COMPRESSED) == [(False,), (True,), (False,)]
+
+
+@pytest.mark.parametrize("before", ["SELECT", ENABLE_AS_IN_1_18], ids=["disabled", "enabled by 1.18"])
+async def test_enable_stores_compressed_payloads_outside_their_rows(relay: Relay, dsn, before):
+    await run(dsn, before)
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    await run(dsn, INSERT_ORDER)
+    assert (await run(dsn, COMPRESSED), await run(dsn, HAS_TOASTED)) == ([(True,)], [(True,)])
+
+
+@pytest.mark.parametrize(("before", "target"), [("SELECT", []), (SET_OWN_TARGET, [("900",)])], ids=["none", "own"])
+async def test_enable_and_disable_leave_toast_tuple_target_as_it_was(relay: Relay, dsn, before, target):
+    await run(dsn, before)
+    for action in ("enable", "disable"):
+        assert (await relay("compression", action, RELAY_DATABASE_DSN=dsn)).code == 0
+    assert await run(dsn, TUPLE_TARGET) == target
+
+
+async def test_upgrade_sets_toast_tuple_target_only_if_compression_is_enabled_without_one(new_database):
+    [migration] = [each for each in load_migrations() if each.name.endswith("_storage")]
+    await migrate(new_database, load_migrations()[: migration.version - 1])
+    targets = []
+    async with connected(new_database) as connection:
+        for before in ("SELECT", ENABLE_AS_IN_1_18, f"{ENABLE_AS_IN_1_18}; {SET_OWN_TARGET}"):
+            async with connection.transaction(force_rollback=True):
+                await connection.execute(before)
+                await connection.execute(migration.sql)
+                targets.append(await rows(connection, TUPLE_TARGET))
+    assert targets == [[], [("512",)], [("900",)]]
 
 
 async def test_documented_query_counts_the_compressed_jobs(relay: Relay, dsn):

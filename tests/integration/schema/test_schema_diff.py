@@ -61,7 +61,7 @@ CHANGES = [
 ]  # fmt: skip
 
 HARMLESS = [
-    "ALTER TABLE outbox.job SET (fillfactor = 70)",
+    "ALTER TABLE outbox.job SET (fillfactor = 70, toast_tuple_target = 512)",
     "GRANT SELECT ON outbox.job TO pg_monitor",
     "COMMENT ON TABLE outbox.job IS 'ours'",
     "ALTER TABLE outbox.job OWNER TO pg_monitor",

@@ -1,7 +1,11 @@
--- Returns whether PostgreSQL compresses new large payloads, and the algorithm that this session would use.
+-- Returns whether PostgreSQL compresses new large payloads, the algorithm that this session would use, and whether the
+-- table has a toast_tuple_target.
 --
 -- locks   none; it reads only the catalog.
 SELECT bool_and(a.attstorage IN ('x', 'm')) AS is_enabled,
-       current_setting('default_toast_compression') AS algorithm
+       current_setting('default_toast_compression') AS algorithm,
+       EXISTS (SELECT
+                 FROM pg_class c, pg_options_to_table(c.reloptions) o
+                WHERE c.oid = 'outbox.job'::regclass AND o.option_name = 'toast_tuple_target') AS has_tuple_target
   FROM pg_attribute a
  WHERE a.attrelid = 'outbox.job'::regclass AND a.attname IN ('payload', 'body')
