@@ -94,12 +94,12 @@ async def test_snapshot_of_an_empty_table_sends_nothing(run: Relay, shop: Shop):
 
 
 @pytest.mark.parametrize(
-    ("change", "options"),
-    [("status = repeat('x', 1100000)", "shape => 'row'"), ("status = ''", "columns => '{id}', tenant => 'status'")],
+    ("length", "options"),
+    [(1_100_000, "shape => 'row'"), (0, "columns => '{id}', tenant => 'status'")],
     ids=["oversized", "empty tenant"],
 )
-async def test_row_held_at_capture_fault_is_not_counted_as_queued(run: Relay, shop: Shop, change, options):
-    shop.owner.execute(f"INSERT INTO orders (status) VALUES ('a'), ('b'); UPDATE orders SET {change} WHERE id = 1")
+async def test_row_held_at_capture_fault_is_not_counted_as_queued(run: Relay, shop: Shop, length, options):
+    shop.owner.execute("INSERT INTO orders (status) VALUES (repeat('x', %s)), ('b')", (length,))
     shop.owner.execute(f"SELECT outbox.capture('orders', {options})")
     result = await run(*SNAPSHOT, "--destination", "search")
     assert [each.destination for each in shop.events()] == ["capture-fault", "search"]
