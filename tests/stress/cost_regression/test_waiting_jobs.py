@@ -5,17 +5,36 @@ import contextlib
 import time
 
 import psycopg
+import pytest
 
+from benchmarks.kit import side_runner
+from benchmarks.kit.installations import create_migrated_db
+from tests.support.environment import OPTIONS
 from tests.support.installation import Installation
 from tests.support.queries import rows
 from tests.support.waiting import eventually
 from tests.support.waiting_jobs import add_waiting, buffers_read, deliver
 
-JOBS_PER_S = 50
+JOBS_PER_S, JOBS_PER_INSERT = 50, 5
 _ADD = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload)
 SELECT 'healthy', 't', gen_random_uuid()::text, '{}' FROM generate_series(1, %s)
 """
+# Only backlog_count.sql has a column named open_lane.
+_FULL_COUNT = "%open_lane%"
+_BUFFERS = """
+SELECT coalesce(sum(s.shared_blks_hit + s.shared_blks_read) FILTER (WHERE s.query NOT LIKE %s), 0)::bigint,
+       coalesce(sum(s.shared_blks_hit + s.shared_blks_read) FILTER (WHERE s.query LIKE %s), 0)::bigint
+  FROM pg_stat_statements s JOIN pg_database d ON d.oid = s.dbid
+ WHERE d.datname = current_database()
+"""
+_RESET = "SELECT pg_stat_statements_reset(0, d.oid, 0) FROM pg_database d WHERE d.datname = current_database()"
+
+
+@pytest.fixture
+def instrumented(sandbox):
+    with side_runner.instrumented_postgres(sandbox, options=side_runner.OPTIONS | OPTIONS) as postgres:
+        yield postgres
 
 
 @contextlib.asynccontextmanager
@@ -56,14 +75,16 @@ async def test_idle_replica_reads_at_most_2x_the_buffers_with_100x_as_many_sched
     assert of_three <= 3 * many
 
 
-async def test_backlog_at_most_doubles_buffer_reads_per_healthy_job_during_a_long_transaction(
-    sandbox, tmp_path, several, receiver, length, report
+async def test_backlog_adds_at_most_50_percent_to_buffer_reads_per_healthy_job_during_a_long_transaction(
+    sandbox, tmp_path, instrumented, receiver, length, report
 ):
-    seconds, backlog = length(120, 600), length(100_000, 1_000_000)
+    """Excludes the full backlog count. It may use 2% of the time, so it reads more buffers on a faster machine."""
+    jobs, backlog = length(6_000, 30_000), length(100_000, 1_000_000)
 
     async def of_a_job(waiting):
         name = f"held_{waiting}"
-        dsn, destinations = several(name)[name], {each: {"url": receiver.url()} for each in ("healthy", "down")}
+        dsn = await create_migrated_db(instrumented, name)
+        destinations = {each: {"url": receiver.url()} for each in ("healthy", "down")}
         async with (
             installed(sandbox, tmp_path / name, dsn, destinations) as (installation, connection),
             await psycopg.AsyncConnection.connect(dsn) as holder,
@@ -83,14 +104,16 @@ async def test_backlog_at_most_doubles_buffer_reads_per_healthy_job_during_a_lon
                 return await rows(connection, ready, waiting)
 
             await eventually(has_a_mark, within_s=600, every_s=1)
-            await asyncio.sleep(25)  # Let the sessions flush their buffer statistics.
-            before, jobs, began_s = await buffers_read(connection), 0, time.monotonic()
-            while (passed_s := time.monotonic() - began_s) < seconds:
-                added = await connection.execute(_ADD, [int(passed_s * JOBS_PER_S) - jobs])
-                jobs += added.rowcount
-                await asyncio.sleep(0.1)
-            return (await buffers_read(connection) - before) / jobs
+            await asyncio.sleep(25)  # Let the replica's other loops switch to the mark.
+            await connection.execute(_RESET)
+            began_s = time.monotonic()
+            for added in range(0, jobs, JOBS_PER_INSERT):
+                await asyncio.sleep(began_s + added / JOBS_PER_S - time.monotonic())
+                await connection.execute(_ADD, [JOBS_PER_INSERT])
+            [(read, counting)] = await rows(connection, _BUFFERS, _FULL_COUNT, _FULL_COUNT)
+            return read / jobs, counting / jobs
 
-    alone, beside = await asyncio.gather(of_a_job(0), of_a_job(backlog))
+    (alone, _), (beside, counting) = await asyncio.gather(of_a_job(0), of_a_job(backlog))
     report(f"buffers of a job: {alone:.0f} alone, {beside:.0f} beside {backlog:,} waiting jobs")
-    assert 0 < beside <= 2 * alone
+    report(f"the full count of the backlog adds {counting:.0f}")
+    assert 0 < beside <= 1.5 * alone
