@@ -40,6 +40,7 @@ COMMENT ON FUNCTION outbox.capture_snapshot IS
     'Inserts the job for an existing row of a captured table. Returns false if the job is held at capture-fault.';
 
 -- The function gains an output parameter. Earlier releases select its columns by name.
+-- squawk-ignore ban-drop-function
 DROP FUNCTION outbox.snapshot_step(regclass, text, integer);
 
 CREATE FUNCTION outbox.snapshot_step(
