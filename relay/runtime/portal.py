@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import logging
 import math
 import signal
@@ -21,6 +22,7 @@ from relay.multidb.list_errors import ListErrorLog
 from relay.multidb.pools import DatabasePools
 from relay.multidb.wake_forwarder import WakeForwarder
 from relay.operator.endpoints.portal_links import prune_sessions
+from relay.runtime.garbage import collect_periodically
 from relay.runtime.startup import create_pool, log_token_errors, wait_for_schema
 from relay.runtime.switchover import SwitchoverPools
 from relay.tasks import background_task
@@ -52,6 +54,7 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
     try:
         async with (
             background_task(_refresh_periodically(directory, settings.databases.listed.every_s), "portal"),
+            background_task(collect_periodically(), "garbage"),
             serve(
                 settings,
                 directory,
@@ -61,6 +64,7 @@ async def run(settings: Settings, *, host: str | None, port: int | None) -> None
                 standalone=True,
             ),
         ):
+            gc.freeze()  # excludes startup objects, which keeps the collections short
             await stop.wait()
     finally:
         await forwarder.close()

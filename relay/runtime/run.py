@@ -14,6 +14,7 @@ from relay.config.changes import Configuration
 from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
 from relay.errors import RelayError
 from relay.http.resources.limits import memory_limit_bytes, obtain_connection_budget
+from relay.runtime.garbage import collect_periodically
 from relay.runtime.kept_topics import remove_when_unneeded
 from relay.runtime.migrate_and_sync import migrate_and_sync
 from relay.runtime.process import Process
@@ -102,7 +103,7 @@ async def _run(
     async with _web(replica, series):
         kept = await migrate_and_sync(process, to_register, timeout_s) if migrate else {}
         schema = await replica.check(timeout_s, kept)
-        async with process.senders.open(), _portal(replica):
+        async with process.senders.open(), _portal(replica), background_task(collect_periodically(), "garbage"):
             for name, reason in skipped.items():
                 event(logging.ERROR, "destination_skipped", destination=name, why=reason)
             for reason in budget.warnings(setting, destinations, endpoint_in_flight=endpoints.max_in_flight):

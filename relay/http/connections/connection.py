@@ -48,12 +48,14 @@ class Connection(asyncio.Protocol):
     """
 
     _transport: asyncio.Transport
+    _reader: ResponseReader
 
     def __init__(self, body_bytes: int = MAX_BODY_BYTES, reader: type[ResponseReader] = ResponseReader) -> None:
         self.reusable_until_s = math.inf  # event loop time after which the connection is too old to reuse
         self.on_lost: Callable[[Connection], None] | None = None
         self._loop = asyncio.get_running_loop()
-        self._reader = reader(body_bytes)
+        # A reader must be closed, so it is created only for an established connection.
+        self._reader_type, self._body_bytes = reader, body_bytes
         self._result: asyncio.Future[RequestResult] | None = None
         self._unsent = _EMPTY
         self._paused = False
@@ -160,6 +162,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]  # always a stream
         """Stores the transport once the connection, including any TLS handshake, is established."""
         self._transport = transport
+        self._reader = self._reader_type(self._body_bytes)
 
     def data_received(self, data: bytes) -> None:
         """Feeds response data to the parser. Aborts the connection if no request is in flight."""
@@ -181,6 +184,10 @@ class Connection(asyncio.Protocol):
         self._set_timer(math.inf)
         if self.on_lost is not None:
             self.on_lost(self)
+        self._complete_request(exc)
+        self._reader.close()
+
+    def _complete_request(self, exc: Exception | None) -> None:
         if self._result is None or self._result.done():
             return
         if not isinstance(self._transport, TlsProtocol):

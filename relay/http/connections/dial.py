@@ -153,7 +153,11 @@ class Dialer:
         """Returns `protocol`, connected through `sock`, with TLS if the peer's URL is https. Raises OSError."""
         if peer.scheme == "https":
             tls_protocol = TlsProtocol(protocol, self._peer(peer), self._handshakes, wait)
-            await _loop().create_connection(lambda: tls_protocol, sock=sock)
+            try:
+                await _loop().create_connection(lambda: tls_protocol, sock=sock)
+            except BaseException:  # the event loop closes the socket, but the handshake may already have started
+                tls_protocol.abandon_handshake()
+                raise
             await tls_protocol.wait_for_handshake()
         else:
             await _loop().create_connection(lambda: protocol, sock=sock)

@@ -71,6 +71,10 @@ class ResponseReader:
         self._head_bytes = 0
         self._body = b""
 
+    def close(self) -> None:
+        """Drops the parser, which refers back to this reader. `feed` must not be called afterward."""
+        del self._parser
+
     def feed(self, data: bytes) -> bool:
         """Parses `data`, and returns True if the response is complete or a size limit has been reached.
 

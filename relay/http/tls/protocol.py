@@ -57,10 +57,19 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         try:
             await self._handshake
         except BaseException:
-            self._handshakes.cancel(self._wait.owner, self._step)
-            self._wait.end()
+            self.abandon_handshake()
             self.abort()
             raise
+
+    def abandon_handshake(self) -> None:
+        """Stops a handshake that nobody waits for anymore, and discards its error. Does not close the socket."""
+        self._handshakes.cancel(self._wait.owner, self._step)
+        self._wait.end()
+        self._handshake.cancel()  # otherwise asyncio logs an error that was not retrieved
+        # A raised error refers to this object through its traceback, so keeping the error would form a cycle.
+        self._handshake = asyncio.get_running_loop().create_future()
+        self._handshake.cancel()
+        self._tls_error = self._lost_error = None
 
     # Transport interface, called by the application protocol.
 
@@ -207,7 +216,8 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            self._tls_error = error
+            # The traceback refers to this object. That cycle would keep OpenSSL's buffers until a garbage collection.
+            self._tls_error = error.with_traceback(None)
         self._flush()
         if self._tls_error is not None:
             self._fail(self._tls_error)
