@@ -99,6 +99,11 @@ class ClientTransport(httpx.AsyncBaseTransport):
         for transport in self._transports.values():
             transport.close()
 
+    def replace_context(self, context: ssl.SSLContext) -> None:
+        """Makes later requests use new connections with this TLS context."""
+        self.close()
+        self._context, self._transports = context, {}
+
     async def aclose(self) -> None:
         """Implements httpx's asynchronous close by calling `close`."""
         self.close()

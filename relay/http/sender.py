@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import math
 import ssl
+import weakref
 from collections.abc import Awaitable, Iterable
 from dataclasses import dataclass
 from types import TracebackType
@@ -95,7 +96,7 @@ class Sender:
     connection age. They must also agree on whether they use `success_when`, and must not use `httpx.auth`.
 
     TLS files are read at first use. When a file changes, its destination has a different `Tls` value and gets new
-    connections.
+    connections. CA certificates that are not covered by `Tls` are updated with `reload_ca_certificates`.
     """
 
     def __init__(self, budget: int = MAX_CONNECTIONS) -> None:
@@ -107,6 +108,7 @@ class Sender:
         self._contexts: dict[Tls, ssl.SSLContext] = {}
         self._transports: dict[Route, Transport] = {}
         self._prepared: dict[str, PreparedDestination] = {}
+        self._client_transports = weakref.WeakKeyDictionary[ClientTransport, Tls]()
 
     async def __aenter__(self) -> Self:
         return self
@@ -151,12 +153,36 @@ class Sender:
             self._transports.pop(route).close()
         self.authenticators.configure(destinations)
 
+    async def reload_ca_certificates(self, ca_file: str | None) -> None:
+        """Rereads the CA certificates in `ca_file`, or the default ones if it is None.
+
+        Later requests that depend on them use new connections and a full handshake, so that a removed CA is no longer
+        trusted. Access tokens are kept. Raises ConfigError or ShortageError, and then changes nothing.
+        """
+        loaded = {}
+        for tls in [tls for tls in self._contexts if tls.ca_file == ca_file]:
+            require_descriptor()
+            try:
+                loaded[tls] = await asyncio.to_thread(tls_context, tls)
+            except OSError as error:
+                raise ConfigError(describe_tls_error(tls, error)) from None
+        self.handshakes.sessions.forget({context for tls, context in self._contexts.items() if tls in loaded})
+        self._contexts |= loaded
+        self._prepared.clear()
+        for route in [route for route in self._transports if route[1] in loaded]:
+            self._transports.pop(route).close()
+        for transport, tls in self._client_transports.items():
+            if tls in loaded:
+                transport.replace_context(loaded[tls])
+
     def client_transport(self, destination: Destination) -> ClientTransport:
         """Returns an httpx transport with the destination's egress, TLS and proxy settings. Raises OSError."""
         context = self._context(destination.tls)
-        return ClientTransport(
+        transport = ClientTransport(
             destination, context=context, resolver=self._resolver, pool=self.pool, handshakes=self.handshakes
         )
+        self._client_transports[transport] = destination.tls
+        return transport
 
     async def send(
         self,

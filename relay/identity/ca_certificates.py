@@ -40,6 +40,23 @@ def fallback_ca_file() -> str | None:
     return None if _python_has_default_cas() else find_ca_file()
 
 
+def default_ca_files() -> dict[str, list[str]]:
+    """Returns the files with the CAs that are trusted without `tls.ca_file`, by source.
+
+    The system's certificate directory is omitted, because its tools update the system's bundle along with it.
+    """
+    if not _overriding_variables():
+        return {"system": list(filter(None, [find_ca_file()]))}
+    sources = {}
+    if file := os.environ.get("SSL_CERT_FILE"):
+        sources["SSL_CERT_FILE"] = [file]
+    elif file := ssl.get_default_verify_paths().cafile:
+        sources["system"] = [file]
+    if folders := os.environ.get("SSL_CERT_DIR"):
+        sources["SSL_CERT_DIR"] = _hashed_files(folders)
+    return sources
+
+
 def missing_ca_error() -> str | None:
     """Returns an error message with a remedy if no default CA certificates are available, or else None."""
     if _python_has_default_cas() or find_ca_file():
@@ -58,15 +75,16 @@ def _python_has_default_cas() -> bool:
     if paths.cafile and _has_content(paths.cafile):
         return True
     # Read SSL_CERT_DIR directly, because Python's `capath` is None if the variable lists multiple directories.
-    folders = os.environ.get("SSL_CERT_DIR") or paths.capath or ""
-    return any(map(_has_hashed_file, filter(None, folders.split(os.pathsep))))
+    return bool(_hashed_files(os.environ.get("SSL_CERT_DIR") or paths.capath or ""))
 
 
 def _has_content(file: str) -> bool:
     return os.access(file, os.R_OK) and Path(file).stat().st_size > 0
 
 
-def _has_hashed_file(folder: str) -> bool:
-    with contextlib.suppress(OSError):
-        return any(_HASHED_FILE_NAME.fullmatch(path.name) for path in Path(folder).iterdir())
-    return False
+def _hashed_files(folders: str) -> list[str]:
+    files: list[str] = []
+    for folder in filter(None, folders.split(os.pathsep)):
+        with contextlib.suppress(OSError):
+            files += [str(path) for path in Path(folder).iterdir() if _HASHED_FILE_NAME.fullmatch(path.name)]
+    return files

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from relay import __version__
-from relay.errors import ShortageError
+from relay.errors import ConfigError, ShortageError
 from relay.http.sender import Sender
-from relay.model.delivery import RequestError, Response
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination
 from relay.model.multidb import UNKNOWN_DATABASE, WAKE_HEADER, WakeAddress
 from relay.rules.outcomes.firewalls import detect_firewall
@@ -61,7 +61,7 @@ class WakeClient:
                 result = await self._send(Destination("wake", f"{self._url}/wake/{name}".removesuffix("/")))
         except TimeoutError:
             return WakeFailure(f"{self._url} did not accept the request within {_DEADLINE_S:g} s")
-        except ShortageError as error:
+        except (ConfigError, ShortageError) as error:
             return WakeFailure(str(error))
         if isinstance(result, RequestError):
             return WakeFailure(f"{self._url}: {result.detail}")
@@ -75,13 +75,16 @@ class WakeClient:
         self._sender.configure([])
 
     async def _send(self, destination: Destination) -> Response | RequestError:
-        for _ in range(_TRIES - 1):
+        for tries in range(_TRIES - 1):
             result = await self._sender.send(destination, self._headers, b"")
             if isinstance(result, Response) and result.status not in _RETRYABLE_STATUSES:
                 return result
             await asyncio.sleep(_PAUSE_S)
             # Reconnect, so that the load balancer can choose another replica.
             self._sender.pool.close_idle()
+            if tries == 0 and isinstance(result, RequestError) and result.error_class is ErrorClass.TLS:
+                # The CA may have been rotated, and `relay portal` has no configuration reload that would notice.
+                await self._sender.reload_ca_certificates(None)
         return await self._sender.send(destination, self._headers, b"")
 
     def _describe_rejection(self, response: Response) -> WakeFailure:

@@ -13,6 +13,7 @@ depends on the process, but not the other way around.
 | multidb/                        | opening and closing each database, also in single-database mode     |
 | senders, failure_log            | HTTP connections to receivers, and logging of endpoint failures     |
 | reload, registry                | applying a changed configuration, and comparing it with a database  |
+| ca_reload, garbage              | applying rotated CA certificates, and periodic garbage collection   |
 | shutdown, watchdog, until_idle  | the shutdown sequence, its time limit, and `--until-idle`           |
 | switchover                      | following a planned switchover to a new primary                     |
 | web, portal, metric_sources     | the HTTP servers, and the callbacks that supply the metrics         |

@@ -22,10 +22,12 @@ from relay.config.changes import (
     keys_needing_restart,
     merge_reloadable,
 )
+from relay.config.resolve import file_digest
 from relay.errors import ConfigError
 from relay.model.loop import LoopName
+from relay.runtime.ca_reload import CaReloader
 from relay.runtime.replica import Replica
-from relay.telemetry import configure_logging, event
+from relay.telemetry import configure_logging, event, otel_env
 
 _POLL_S = 3.0
 # Debounce: a change is applied only after the files have been unchanged this long, since a write may be in progress.
@@ -51,6 +53,10 @@ class Reloader:
         self._started_with = configuration.settings
         self._configuration = configuration
         self._replica = replica
+        self._ca_certificates = CaReloader(replica.process.senders, configuration.settings.endpoints.tls.ca_file)
+        # The gRPC exporter reads its TLS files only at startup.
+        self._grpc_files = {name: (file, file_digest(file)) for name, file in otel_env.grpc_tls_files().items()}
+        self._outdated_variables: list[str] = []
         # The digest of the files at the last poll, and at the last reload.
         self._polled_digest = self._reloaded_digest = b""
         self._requested = False
@@ -67,6 +73,11 @@ class Reloader:
         if self._replica.stopping:
             return math.inf
         requested, self._requested = self._requested, False
+        are_cas_stable = await self._ca_certificates.poll(requested=requested)
+        if self._grpc_files:
+            outdated = await asyncio.to_thread(self._find_outdated_variables)
+            # Reload as if on SIGHUP, which logs `needs_restart`.
+            requested, self._outdated_variables = requested or outdated != self._outdated_variables, outdated
         # Computed before the files are loaded, so that the next poll notices a change during the load.
         digest = await asyncio.to_thread(digest_files, self._configuration.settings.files())
         # On the first poll, skip the reload if nothing has changed since startup. Loading thousands of destinations
@@ -77,7 +88,10 @@ class Reloader:
         if requested or (is_stable and (digest != self._reloaded_digest or self._config_error)):
             self._reloaded_digest = digest
             await self._reload(requested=requested)
-        return _POLL_S if is_stable else _DEBOUNCE_S
+        return _POLL_S if is_stable and are_cas_stable else _DEBOUNCE_S
+
+    def _find_outdated_variables(self) -> list[str]:
+        return [name for name, (file, digest) in self._grpc_files.items() if file_digest(file) != digest]
 
     async def _reload(self, *, requested: bool) -> None:
         try:
@@ -91,7 +105,7 @@ class Reloader:
         if changed or skipped != self._skipped:
             self._apply(configuration, usable)
         if changed or requested or self._config_error:
-            restart = keys_needing_restart(self._started_with, configuration.settings)
+            restart = keys_needing_restart(self._started_with, configuration.settings) + self._outdated_variables
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
             # The log level changes only after the event is logged, since a higher level would suppress the event.
             configure_logging(usable.log.level, usable.log.format)

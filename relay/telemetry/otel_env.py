@@ -124,6 +124,19 @@ def exporter_option(signal: OtelSignal, name: str) -> str | None:
     return os.environ.get(f"OTEL_EXPORTER_OTLP_{signal.upper()}_{name}") or os.environ.get(f"OTEL_EXPORTER_OTLP_{name}")
 
 
+def grpc_tls_files() -> dict[str, str]:
+    """Returns the TLS files of the enabled gRPC exporters, by the name of their environment variable."""
+    signals: tuple[OtelSignal, ...] = ("traces", "metrics")
+    names = set()
+    for signal in signals:
+        if is_exported(signal) and exporter_option(signal, "PROTOCOL") == "grpc":
+            names.add("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH")
+            for option in ("CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"):
+                specific = f"OTEL_EXPORTER_OTLP_{signal.upper()}_{option}"
+                names.add(specific if os.environ.get(specific) else f"OTEL_EXPORTER_OTLP_{option}")
+    return {name: os.environ[name] for name in sorted(names) if os.environ.get(name)}
+
+
 def warn_if_long_timeout(signal: OtelSignal) -> None:
     """Warns if the exporter timeout (seconds) looks like milliseconds. A hanging export blocks later exports."""
     timeout = exporter_option(signal, "TIMEOUT")

@@ -109,7 +109,7 @@ class EndpointTls(Section):
     """TLS settings for verifying endpoint certificates."""
 
     ca_file: File | None = None
-    """CA certificates to trust instead of the system trust store, in PEM format."""
+    """CA certificates to trust instead of the system trust store, in PEM format. Reloaded when the file changes."""
     minimum_version: Annotated[Literal["1.2", "1.3"], BeforeValidator(str)] = "1.2"
     """Minimum TLS version."""
 
