@@ -132,7 +132,26 @@ def _create_exporter(signal: OtelSignal) -> Any:
     exporter = getattr(import_module(f"{package}.{module}"), name)(**options)
     # The gRPC exporters for both signals log through their base class, which is in the module `exporter`.
     _log_state_changes(exporter, signal, _reason_filter(f"{package}.{'exporter' if grpc else module}"))
+    if signal == "traces":
+        _release_spans_after_export(exporter)
     return exporter
+
+
+def _release_spans_after_export(exporter: Any) -> None:
+    """Patches `exporter` so that a failed export does not keep its spans in memory until a garbage collection.
+
+    A connection error forms a reference cycle with its traceback, whose frames refer to the list of spans. The SDK's
+    batch processor creates that list for one export, so it can be emptied.
+    """
+    export: Callable[..., Enum] = exporter.export
+
+    def export_and_release(spans: list[object]) -> Enum:
+        try:
+            return export(spans)
+        finally:
+            spans.clear()
+
+    exporter.export = export_and_release
 
 
 def _log_state_changes(exporter: Any, signal: OtelSignal, reason_filter: _FailureReasonFilter) -> None:

@@ -1,18 +1,25 @@
-"""Reference cycles are freed on a schedule, however few objects are allocated."""
+"""Reference cycles are freed on a schedule, and the frequent ones in libraries hold little memory until then."""
 
 import gc
 import weakref
 
 import pytest
+from opentelemetry.sdk.trace import ReadableSpan
 
 from relay.runtime import garbage
 from relay.tasks import background_task
+from relay.telemetry import otlp
+from tests.support.receiver import raw_receiver, respond_with
 from tests.support.waiting import eventually
 
 
 class Cycle:
     def __init__(self) -> None:
         self.itself = self
+
+
+def count_spans() -> int:
+    return sum(type(each) is ReadableSpan for each in gc.get_objects())
 
 
 async def test_old_cycle_is_freed_by_the_periodic_collection(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,3 +34,23 @@ async def test_old_cycle_is_freed_by_the_periodic_collection(monkeypatch: pytest
             await eventually(lambda: reference() is None)
     finally:
         gc.enable()
+
+
+async def test_spans_of_a_failed_export_are_freed_without_a_collection(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with raw_receiver(respond_with()) as collector:
+        monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url(""))
+        monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "0.5")  # too short for a retry
+        traces = otlp.start_traces("one")
+        assert traces is not None
+        gc.collect()
+        before = count_spans()
+        gc.disable()
+        try:
+            traces.record_settle(1, 0.0)
+            await traces.close()
+            await eventually(lambda: "traces_not_exported" in caplog.messages)
+            await eventually(lambda: count_spans() <= before, within_s=20)
+        finally:
+            gc.enable()
