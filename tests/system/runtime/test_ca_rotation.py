@@ -1,5 +1,6 @@
 """A running replica applies rotated CA certificates from every source, or asks for a restart."""
 
+import asyncio
 import contextlib
 import signal
 import ssl
@@ -89,7 +90,7 @@ async def test_invalid_ca_file_is_rejected_and_the_previous_certificates_stay_in
     replica = await start(installation, connection, url_of(secure), "SSL_CERT_FILE", file)
     await connection.execute(INSERT)
     await until(connection, BOTH_DONE)
-    file.write_text("")
+    await asyncio.to_thread(file.write_text, "")
     replica.signal(signal.SIGHUP)
     assert (await replica.event("ca_certificates_refused"))["why"].startswith("SSL_CERT_FILE: cannot use the TLS files")
     for each in secure.connections:
