@@ -86,6 +86,8 @@ class Workload:
             "ADMIN_TOKEN": ADMIN_TOKEN,
             "OTEL_EXPORTER_OTLP_ENDPOINT": self._receivers.collector,
             "OTEL_EXPORTER_OTLP_TIMEOUT": "1",  # so that a failed export ends within its round
+            "OTEL_TRACES_SAMPLER": "traceidratio",
+            "OTEL_TRACES_SAMPLER_ARG": "0.2",  # tracing every job would double the test's duration
             "no_proxy": "127.0.0.1",
         }
         self._configure(0)
