@@ -86,5 +86,6 @@ def _hashed_files(folders: str) -> list[str]:
     files: list[str] = []
     for folder in filter(None, folders.split(os.pathsep)):
         with contextlib.suppress(OSError):
-            files += [str(path) for path in Path(folder).iterdir() if _HASHED_FILE_NAME.fullmatch(path.name)]
+            names = os.listdir(folder)  # noqa: PTH208 - replicas poll this, and pathlib is several times slower
+            files += [f"{folder}/{name}" for name in filter(_HASHED_FILE_NAME.fullmatch, names)]
     return files

@@ -5,7 +5,10 @@ and the OTLP exporter for HTTP need no reload, because they read their CA certif
 """
 
 import asyncio
+import contextlib
+import hashlib
 import logging
+import os
 
 from relay.config.changes import digest_files
 from relay.errors import ConfigError
@@ -83,4 +86,17 @@ class CaReloader:
         return default_ca_files() | ({_ENDPOINTS: [self._endpoint_ca_file]} if self._endpoint_ca_file else {})
 
     def _digest_sources(self) -> dict[str, bytes]:
-        return {source: digest_files(files) for source, files in self._files().items()}
+        return {
+            source: _digest_metadata(files) if source == "SSL_CERT_DIR" else digest_files(files)
+            for source, files in self._files().items()
+        }
+
+
+def _digest_metadata(files: list[str]) -> bytes:
+    """Like `digest_files`, but does not read the files, which are too many for every poll."""
+    digest = hashlib.sha256()
+    for file in sorted(files):
+        with contextlib.suppress(OSError):
+            stat = os.stat(file)  # noqa: PTH116 - several times faster than pathlib
+            digest.update(repr((file, stat.st_ino, stat.st_size, stat.st_ctime_ns)).encode())
+    return digest.digest()
