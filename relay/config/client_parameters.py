@@ -1,4 +1,4 @@
-"""Recognizes the parameters that Rails and Prisma add to a database URL for their own client, which libpq rejects.
+"""Recognizes the parameters that frameworks add to a database URL for their own client, which libpq rejects.
 
 The relay removes these parameters so that it can share the application's URL. Never list a parameter that affects TLS
 or selects the server, database or user: without it, the relay would connect differently from the application.
@@ -55,8 +55,19 @@ PRISMA_PARAMETERS = frozenset(
         "statement_cache_size",
     }
 )
-CLIENT_PARAMETERS = RAILS_PARAMETERS | PRISMA_PARAMETERS
-_POOLER_PARAMETERS = ("pgbouncer=true", "statement_cache_size=0", "prepared_statements=false", "advisory_locks=false")
+# Markers in Supabase's pooler URLs for Vercel, whose client requires "-pooler." somewhere in the URL.
+SUPABASE_PARAMETERS = frozenset({"supa", "workaround"})
+CLIENT_PARAMETERS = RAILS_PARAMETERS | PRISMA_PARAMETERS | SUPABASE_PARAMETERS
+# Tells node-postgres to interpret sslmode as libpq does, so removing it changes nothing.
+LIBPQ_COMPATIBILITY = "uselibpqcompat=true"
+_POOLER_PARAMETERS = (
+    "pgbouncer=true",
+    "statement_cache_size=0",
+    "prepared_statements=false",
+    "advisory_locks=false",
+    "supa=base-pooler.x",
+    "workaround=supabase-pooler.vercel",
+)
 
 
 def is_client_parameter(parameter: str) -> bool:
@@ -65,6 +76,8 @@ def is_client_parameter(parameter: str) -> bool:
     A value with "=" may hide another parameter, as in `?pool=5?sslmode=require`. A value with "@" may be the end of a
     password that contains an unescaped "?".
     """
+    if parameter == LIBPQ_COMPATIBILITY:
+        return True
     name, separator, value = parameter.partition("=")
     return name in CLIENT_PARAMETERS and bool(separator) and not {"=", "@"} & set(unquote(value))
 

@@ -12,7 +12,7 @@ from typing import Any
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.config.client_parameters import CLIENT_PARAMETERS, is_client_parameter
+from relay.config.client_parameters import CLIENT_PARAMETERS, LIBPQ_COMPATIBILITY, is_client_parameter
 from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret
 from relay.errors import ConfigError
 
@@ -22,7 +22,9 @@ _DRIVER = re.compile(r"^(postgres(?:ql)?)\+\w+(?=://)")
 _ANY_SCHEME = re.compile(r"\W*[A-Za-z][\w+:-]*://")
 _DOTNET = re.compile(r"[A-Z][A-Za-z ]*=[^;]*;")
 _UNKNOWN_PARAMETER = re.compile(r'(?:invalid URI query parameter:|invalid connection option) "([A-Za-z_-]{1,40})"\s*')
-_TLS_PARAMETER = re.compile("ssl|tls|encrypt", re.IGNORECASE)
+_TLS_PARAMETER = re.compile("ssl|tls|encrypt|libpqcompat", re.IGNORECASE)
+# In node-postgres, this mode requires TLS but accepts any certificate, like sslmode=require in libpq.
+_NO_VERIFY = "sslmode=no-verify"
 # Rails parameters that override a part of the URL, or mark the server as a read replica.
 _ADDRESS_PARAMETERS = ("database", "username", "socket", "replica")
 _HOST_WITH_PORT = re.compile(r"(?:^|&)host=[\w.-]+(?::|%3[Aa])[0-9]+(?:&|$)")
@@ -83,8 +85,15 @@ def dsn_warnings(text: str) -> Iterator[str]:
 
 
 def client_parameters(text: str) -> list[str]:
-    """Return the Rails and Prisma parameters that `normalize_dsn` removes from a URI, as `name=value` pairs."""
+    """Return the client parameters that `normalize_dsn` removes from a URI, as `name=value` pairs."""
     return [parameter for parameter in _query(text).split("&") if is_client_parameter(parameter)]
+
+
+def has_no_verify_mode(text: str) -> bool:
+    """Whether `normalize_dsn` replaces the sslmode=no-verify of node-postgres with sslmode=require."""
+    parameters = _query(text).split("&")
+    # In its libpq mode, node-postgres does not recognize no-verify, and verifies the certificate.
+    return _NO_VERIFY in parameters and LIBPQ_COMPATIBILITY not in parameters
 
 
 def _query(text: str) -> str:
@@ -129,12 +138,16 @@ def _unknown_parameter_error(name: str) -> str:
 
 
 def normalize_dsn(text: str) -> str:
-    """Convert an application's URL for libpq: remove a SQLAlchemy driver, and Rails and Prisma client parameters."""
+    """Convert an application's URL for libpq: remove a driver name and client parameters, and translate sslmode."""
     text = _strip_driver(text)
-    if not client_parameters(text):
+    translated = {_NO_VERIFY: "sslmode=require"} if has_no_verify_mode(text) else {}
+    if not translated and not client_parameters(text):
         return text
     query = _query(text)
-    kept = "&".join(parameter for parameter in query.split("&") if not is_client_parameter(parameter))
+    parameters = query.split("&")
+    # Leave this combination for libpq to reject. Otherwise, normalizing the result again would translate no-verify.
+    removed = set(client_parameters(text)) - ({LIBPQ_COMPATIBILITY} if _NO_VERIFY in parameters else set())
+    kept = "&".join(translated.get(each, each) for each in parameters if each not in removed)
     return text.removesuffix(f"?{query}") + (f"?{kept}" if kept else "")
 
 

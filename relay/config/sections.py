@@ -121,7 +121,7 @@ class DatabaseSection(Section):
 
     @property
     def uses_prepared_statements(self) -> bool:
-        """Whether `prepared_statements` is true and no Rails or Prisma parameter in `dsn` indicates a pooler."""
+        """Whether `prepared_statements` is true and no client parameter in `dsn` indicates a pooler."""
         parameters = client_parameters(self.dsn.get_secret_value()) if self.dsn else []
         return self.prepared_statements and not any(map(indicates_pooler, parameters))
 

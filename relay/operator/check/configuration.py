@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from relay.config import Settings, warnings
 from relay.config.client_parameters import indicates_pooler
-from relay.config.dsn import client_parameters, parse_dsn
+from relay.config.dsn import client_parameters, has_no_verify_mode, parse_dsn
 from relay.config.errors import format_key_path
 from relay.config.memory import payload_plan
 from relay.errors import ConfigError
@@ -66,7 +66,7 @@ def config_error_results(error: ConfigError) -> list[CheckResult]:
 
 
 def _check_client_parameters(settings: Settings) -> Iterator[CheckResult]:
-    """Reports Rails and Prisma URL parameters. Connection strings with the same message share a result."""
+    """Reports ignored and translated URL parameters. Connection strings with the same message share a result."""
     keys_by_message: dict[str, list[str]] = defaultdict(list)
     for path, dsn in settings.connection_strings():
         key, parameters = format_key_path(path), set(client_parameters(dsn))
@@ -76,6 +76,9 @@ def _check_client_parameters(settings: Settings) -> Iterator[CheckResult]:
             keys_by_message[f"ignoring parameters that only configure the application's client: {names}"].append(key)
         if pooler:
             message = f"prepared statements are off, because the URL indicates a pooler: {', '.join(sorted(pooler))}"
+            keys_by_message[message].append(key)
+        if has_no_verify_mode(dsn):
+            message = "using sslmode=require for no-verify: TLS is required, but the server's identity is not verified"
             keys_by_message[message].append(key)
     for message, keys in keys_by_message.items():
         yield CheckResult("connection string", "ok", f"{join_names(keys)}: {message}")

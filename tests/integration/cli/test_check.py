@@ -106,6 +106,12 @@ async def test_check_lists_the_ignored_url_parameters_without_their_values(relay
     )
 
 
+async def test_no_verify_mode_is_reported_and_never_connects_without_tls(relay: Relay, database: str) -> None:
+    result = await relay("check", "--json", RELAY_DATABASE_DSN=f"{database}?sslmode=no-verify")
+    assert "the server's identity is not verified" in verdicts(result)["connection string"][1]
+    assert any("SSL was required" in each["sentence"] for each in result.lines if each["level"] == "fault")
+
+
 async def test_check_reports_that_a_pooler_parameter_turns_off_prepared_statements(relay: Relay, database: str) -> None:
     url = f"{database}?pgbouncer=true"
     result = await relay("check", "--json", RELAY_DATABASE_DSN=url, RELAY_DATABASE_LISTEN_DSN=url)

@@ -279,3 +279,13 @@ async def test_sslrootcert_system_requires_host_name_verification(secured: Secur
         await compare_schema_version(
             f"port={secured.postgres.port} dbname=relay user=postgres sslrootcert=system {more}"
         )
+
+
+async def test_no_verify_mode_of_node_postgres_connects_with_tls(secured: Secured, tmp_path: Path) -> None:
+    # The server accepts this user only with TLS, and its certificate is neither trusted nor valid for the address.
+    passfile = tmp_path / "passfile"
+    passfile.write_text((secured.folder / "passfile").read_text().replace("localhost", "127.0.0.1"))
+    passfile.chmod(0o600)
+    url = f"postgresql://by_password@127.0.0.1:{secured.postgres.port}/relay?sslmode=no-verify&passfile={passfile}"
+    (file := tmp_path / "relay.yaml").write_text(f"database: {{dsn: '{url}'}}")
+    assert [each for each in await check(file) if each.level == "fault"] == []

@@ -1,4 +1,4 @@
-"""Rails and Prisma URLs work, unless ignoring a parameter could change how or where the relay connects."""
+"""Rails, Prisma and Node.js URLs work, unless ignoring a parameter could change how or where the relay connects."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ import pytest
 from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config.client_parameters import CLIENT_PARAMETERS, PRISMA_PARAMETERS, RAILS_PARAMETERS
+from relay.config.client_parameters import CLIENT_PARAMETERS, PRISMA_PARAMETERS, RAILS_PARAMETERS, SUPABASE_PARAMETERS
 from relay.config.multidb import section as databases
 from relay.config.multidb.list_validation import ListedRow
 from relay.testing.database import libpq_dsn
@@ -33,6 +33,9 @@ MULTIPLE = """
         ("schema_search_path=%22$user%22,public&options=-c%20jit%3Doff", {"options": "-c jit=off"}),
         ("host=/run/postgresql&schema=app", {"host": "/run/postgresql"}),
         ("application_name=a%26pool%3D5&pool=5", {"application_name": "a&pool=5"}),
+        ("sslmode=require&supa=base-pooler.x", {"sslmode": "require"}),
+        ("workaround=supabase-pooler.vercel", {}),
+        ("uselibpqcompat=true&sslmode=verify-ca", {"sslmode": "verify-ca"}),
     ],
 )
 def test_client_parameters_are_removed_and_libpq_parameters_are_kept(
@@ -40,6 +43,12 @@ def test_client_parameters_are_removed_and_libpq_parameters_are_kept(
 ) -> None:
     settings = loaded("", RELAY_DATABASE_DSN=f"{URL}?{query}")
     assert conninfo_to_dict(settings.database.current_dsn()) == PLAIN | kept
+
+
+@pytest.mark.parametrize("query", ["sslmode=no-verify", "schema=public&sslmode=no-verify&pgbouncer=true", "ssl=true"])
+def test_node_postgres_url_that_requires_tls_still_requires_it(loaded: Load, query: str) -> None:
+    settings = loaded("", RELAY_DATABASE_DSN=f"{URL}?{query}")
+    assert conninfo_to_dict(settings.database.current_dsn()) == PLAIN | {"sslmode": "require"}
 
 
 def test_password_that_resembles_a_client_parameter_is_unchanged(loaded: Load) -> None:
@@ -90,7 +99,10 @@ def test_url_with_client_parameters_and_a_password_is_rejected_in_the_config_fil
     [
         ("schema=public&sslaccept=strict", "has the parameter sslaccept, which libpq does not support, and removing"),
         ("schema=public&sslidentity=client.p12", "may make TLS optional"),
-        ("pool=5&sslmode=no-verify", "sslmode must be one of"),
+        ("ssl=1", "may make TLS optional"),
+        # With both of these URLs, node-postgres verifies the server's certificate.
+        ("uselibpqcompat=true&sslmode=no-verify", "has the parameter uselibpqcompat,"),
+        ("uselibpqcompat=false&sslmode=require", "has the parameter uselibpqcompat, which libpq does not support, and"),
         ("pool=5&database=other", "may select the wrong server, database or user"),
         ("pool=5&username=other", "may select the wrong server, database or user"),
         ("pool=5&socket=/run/other", "may select the wrong server, database or user"),
@@ -120,14 +132,24 @@ def test_no_libpq_parameter_is_ignored() -> None:
     assert CLIENT_PARAMETERS.isdisjoint(option.keyword.decode() for option in pq.Conninfo.get_defaults())
 
 
-@pytest.mark.parametrize(("client", "names"), [("Rails", RAILS_PARAMETERS), ("Prisma", PRISMA_PARAMETERS)])
+@pytest.mark.parametrize(
+    ("client", "names"), [("Rails", RAILS_PARAMETERS), ("Prisma", PRISMA_PARAMETERS), ("Supabase", SUPABASE_PARAMETERS)]
+)
 def test_documentation_lists_the_ignored_parameters(client: str, names: frozenset[str]) -> None:
     [row] = re.findall(rf"^\| {client} \|.*", (ROOT / "docs/deploy/database.md").read_text(), re.MULTILINE)
     assert set(re.findall(r"`(\w+)`", row)) == names
 
 
 @pytest.mark.parametrize(
-    "parameter", ["pgbouncer=true", "statement_cache_size=0", "prepared_statements=false", "advisory_locks=false"]
+    "parameter",
+    [
+        "pgbouncer=true",
+        "statement_cache_size=0",
+        "prepared_statements=false",
+        "advisory_locks=false",
+        "supa=base-pooler.x",
+        "workaround=supabase-pooler.vercel",
+    ],
 )
 def test_parameter_that_indicates_a_pooler_turns_off_prepared_statements(loaded: Load, parameter: str) -> None:
     assert not loaded("", RELAY_DATABASE_DSN=f"{URL}?pool=5&{parameter}").database.uses_prepared_statements

@@ -134,7 +134,7 @@ def test_sqlalchemy_driver_suffix_in_the_scheme_is_ignored(loaded: Load, scheme:
         ("postgresql://relay:hunter2@h/app?sslaccept=strict", "with sslmode=require"),
         ("postgresql://relay:hunter2@h/app?ssl-mode=REQUIRED", "with sslmode=require"),
         ("Host=h;Password=hunter2;SSL Mode=Require", "sslmode"),
-        ("postgresql://relay:hunter2@h/app?sslmode=no-verify", "sslmode must be one of disable,"),
+        ("postgresql://relay:hunter2@h/app?sslmode=verify", "sslmode must be one of disable,"),
         ("host=h password=hunter2 target_session_attrs=master", "target_session_attrs must be one of any,"),
         ("postgresql+psycopg://relay:hunter2@/app?host=one:5432&host=two:5433", "@HOST1:PORT1,HOST2:PORT2/"),
         ("postgresql://relay:hunter2@/app?host=127.0.0.1:5432&host=127.0.0.2:5432", "@HOST1:PORT1,HOST2:PORT2/"),
