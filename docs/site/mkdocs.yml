@@ -87,6 +87,7 @@ nav:
           - docs/produce/python.md
           - docs/produce/node.md
           - docs/produce/java.md
+          - docs/produce/dotnet.md
           - docs/produce/go.md
           - docs/produce/ruby.md
           - docs/produce/rails.md

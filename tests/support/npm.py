@@ -22,7 +22,8 @@ def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path
 
     def install(folder: Path) -> None:
         folder.mkdir()
-        npm = ["npm", "install", "--no-save", "--no-package-lock", "--no-audit", "--no-fund"]
+        # Install scripts may download programs from hosts other than the registry, as Prisma's do.
+        npm = ["npm", "install", "--no-save", "--no-package-lock", "--no-audit", "--no-fund", "--ignore-scripts"]
         subprocess.run([*npm, "--prefix", folder, *packages], capture_output=True, check=True)
 
     return ensure_cached(CACHE / f"npm-{name}", install, version="\n".join(packages)) / "node_modules"

@@ -15,8 +15,8 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
+from tests.release.languages.node_app import producer_examples
 from tests.support.databases import connected
-from tests.support.markdown import blocks
 from tests.support.npm import PACKAGES, modules
 from tests.support.queries import rows
 
@@ -30,7 +30,7 @@ DRIVERS = Path(__file__).parent / "producers"
 async def outbox(new_database: str, tmp_path: Path) -> str:
     """The DSN of a migrated database with one job. Also writes the code of docs/produce/node.md to `tmp_path`."""
     (tmp_path / "node_modules").symlink_to(modules("generators", (*PACKAGES, "drizzle-kit@0.31")))
-    (tmp_path / "page.mjs").write_text("\n".join(blocks("docs/produce/node.md", "js")))
+    (tmp_path / "page.mjs").write_text(producer_examples())
     await migrate(new_database)
     async with connected(new_database) as connection:
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")

@@ -1,8 +1,8 @@
-"""Compiles and runs the documented producer examples in languages other than Python.
+"""Compiles and runs the documented producer examples in languages other than Python, in strict mode.
 
-Required Debian packages: nodejs npm default-jdk-headless libpostgresql-jdbc-java golang-go
-golang-github-jackc-pgx-v4-dev ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm installs the other packages for
-Node. A test fails if its language is not installed.
+Required Debian packages: nodejs npm default-jdk-headless libpostgresql-jdbc-java libspring-orm-java
+libeclipselink-java golang-go golang-github-jackc-pgx-v4-dev ruby ruby-pg ruby-activerecord php-cli php-pgsql. npm
+installs the other packages for Node. A test fails if its language is not installed.
 """
 
 import os
@@ -12,15 +12,33 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from psycopg.conninfo import conninfo_to_dict
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from relay.local.postgres import find_binaries
 from tests.release.languages.go import GO_CACHE
-from tests.support.doc_examples.producers import TRACEPARENT, assert_created
+from tests.release.languages.node_app import producer_examples
+from tests.support.doc_examples.producers import TRACEPARENT, assert_created, jobs
 from tests.support.markdown import blocks, snippet
 from tests.support.npm import modules
 
+pytestmark = pytest.mark.usefixtures("strict_mode")
+
 DRIVERS = Path(__file__).parent / "producers"
 JDBC = "/usr/share/java/postgresql.jar"
+JPA = ":".join(
+    str(jar)
+    for name in (
+        "eclipselink*",
+        "org.eclipse.persistence.jpa.jpql",
+        "asm-all",
+        "antlr3-runtime",
+        "spring3-*",
+        "commons-logging",
+        "postgresql",
+    )
+    for jar in Path("/usr/share/java").glob(f"{name}.jar")
+)
+JPA_LOCK = ", LockModeType.PESSIMISTIC_WRITE"
 
 
 def page(folder: Path, name: str, language: str, *files: str) -> None:
@@ -56,17 +74,52 @@ def run_program(shop: str, folder: Path, *command: str, **environment: str) -> N
 
 @pytest.mark.parametrize("client", ["pg", "knex", "drizzle", "sequelize"])
 def test_node_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
-    page(tmp_path, "node", "js", "page.mjs", "main.mjs")
+    (tmp_path / "page.mjs").write_text(producer_examples())
+    shutil.copy(DRIVERS / "main.mjs", tmp_path)
     (tmp_path / "node_modules").symlink_to(modules())
     run_program(shop, tmp_path, "node", "main.mjs", client)
     assert_created(shop_owner, compact=True)
 
 
 def test_java_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
-    page(tmp_path, "java", "java", "Orders.java", "Main.java")
+    (tmp_path / "Orders.java").write_text(snippet("docs/produce/java.md", "jdbc"))
+    shutil.copy(DRIVERS / "Main.java", tmp_path)
     subprocess.run(["javac", "-d", tmp_path, *tmp_path.glob("*.java")], check=True)
     run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", f"{tmp_path}:{JDBC}", "Main")
     assert_created(shop_owner)
+
+
+def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, tmp_path: Path) -> None:
+    run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, str(DRIVERS / "GeneratedKeys.java"))
+
+
+def run_jpa(shop_owner: str, folder: Path, method: str) -> None:
+    """Pays order 42 with this version of the documented JPA method."""
+    with psycopg.connect(shop_owner) as connection:
+        # This trigger of the fixture would report a missing lock before strict mode does.
+        connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER aa_assert_locked")
+    shutil.copytree(DRIVERS / "jpa", folder, dirs_exist_ok=True)
+    main = folder / "Main.java"
+    main.write_text(main.read_text().replace("// The documented method goes here.", method))
+    compiler = ["javac", "-proc:none", "--release", "8", "-Xlint:-options", "-cp", JPA]
+    subprocess.run([*compiler, "Main.java", "Order.java"], cwd=folder, check=True)
+    shop = make_conninfo(shop_owner, user="shop_app")
+    run_program(shop, folder, "java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JPA}", "Main")
+
+
+@pytest.mark.parametrize("variant", ["lock", "flush"])
+def test_jpa_example_inserts_a_job(shop_owner: str, tmp_path: Path, variant: str) -> None:
+    method = snippet("docs/produce/java.md", "jpa")
+    if variant == "flush":
+        method = method.replace(JPA_LOCK, "").replace("jdbcTemplate.", "entityManager.flush(); jdbcTemplate.")
+    run_jpa(shop_owner, tmp_path, method)
+    assert {job[1:4] for job in jobs(shop_owner)} == {("order.paid", "order-42", '{"order_id": 42}')}
+
+
+def test_strict_mode_rejects_jpa_without_a_lock_or_flush(shop_owner: str, tmp_path: Path) -> None:
+    with pytest.raises(AssertionError, match=r"outbox strict mode \(job_before_lock\)"):
+        run_jpa(shop_owner, tmp_path, snippet("docs/produce/java.md", "jpa").replace(JPA_LOCK, ""))
+    assert jobs(shop_owner) == []
 
 
 def test_go_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
@@ -89,6 +142,12 @@ def test_php_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path:
     page(tmp_path, "php", "php", "page.php", "main.php")
     run_program(shop, tmp_path, "php", "main.php")
     assert_created(shop_owner, compact=True)
+
+
+def test_psql_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    (tmp_path / "page.sql").write_text("\n".join(blocks("docs/produce/psql.md", "sql")))
+    run_program(shop, tmp_path, str(find_binaries() / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-f", "page.sql")
+    assert_created(shop_owner)
 
 
 def test_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: Path) -> None:

@@ -1,0 +1,102 @@
+"""A new Node.js application, and the steps of docs/produce/node.md that add the outbox to it."""
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from psycopg.conninfo import conninfo_to_dict
+
+from tests.support.conda import install_from_conda
+from tests.support.markdown import snippet, text
+from tests.support.npm import PACKAGES, modules
+
+PAGE = "docs/produce/node.md"
+DRIVERS = Path(__file__).parent / "producers"
+
+_LIBRARIES = (
+    *PACKAGES,
+    "@electric-sql/pglite@0.6",
+    "@prisma/adapter-pg@7",
+    "@prisma/client@7",
+    "drizzle-kit@0.31",
+    "kysely@0.29",
+    "postgres@4",
+    "prisma@7",
+    "typeorm@1",
+    "vitest@5",
+)
+
+
+def producer_examples() -> str:
+    """Returns the code in the page's section "Enqueue a job" as one module."""
+    section = text(PAGE).partition("\n## Enqueue a job\n")[2].partition("\n## ")[0]
+    return "\n".join(block.partition("```")[0] for block in section.split("```js\n")[1:])
+
+
+@dataclass
+class NodeApp:
+    """An application with the page's examples in `orders.js`, which connects to `dsn`."""
+
+    folder: Path
+    dsn: str
+
+    def create(self) -> "NodeApp":
+        shutil.copytree(DRIVERS / "node", self.folder)
+        (self.folder / "node_modules").symlink_to(modules("guide", _LIBRARIES))
+        self.write("package.json", '{"type": "module", "scripts": {"relay": "relay"}}')
+        self.write("orders.js", producer_examples())
+        return self
+
+    def write(self, name: str, content: str) -> None:
+        (self.folder / name).parent.mkdir(exist_ok=True)
+        (self.folder / name).write_text(content)
+
+    def replace(self, name: str, old: str, new: str) -> None:
+        content = (self.folder / name).read_text()
+        assert old in content
+        self.write(name, content.replace(old, new, 1))
+
+    def generate_prisma_client(self) -> None:
+        self.shell("npx prisma generate --schema schema.prisma")
+
+    def export_schema(self) -> None:
+        self.shell(snippet(PAGE, "export"))
+
+    @property
+    def url(self) -> str:
+        """The application's DATABASE_URL, with parameters that Prisma and node-postgres users add."""
+        query = "schema=public&connection_limit=5&uselibpqcompat=true"
+        return "postgresql://{user}@{host}:{port}/{dbname}?".format_map(conninfo_to_dict(self.dsn)) + query
+
+    def shell(self, script: str, *, succeeds: bool = True, variables: Mapping[str, str] | None = None) -> str:
+        """Runs a script in the application's directory, and returns its output."""
+        environment = {
+            "HOME": str(self.folder),
+            **(variables or {}),
+            # Vitest and Kysely need a later Node.js than Debian's.
+            "PATH": f"{install_from_conda('nodejs=24')}:{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "PYTHONPATH": os.environ.get("PYTHONPATH", ""),
+            "DATABASE_URL": self.url,
+            "TEST_DATABASE_URL": self.url,
+            "NO_COLOR": "1",
+            # Keep npm and Prisma from checking for updates, and Prisma from downloading its migration engine.
+            "npm_config_offline": "true",
+            "npm_config_update_notifier": "false",
+            "CHECKPOINT_DISABLE": "1",
+            "PRISMA_SCHEMA_ENGINE_BINARY": "/bin/false",
+        }
+        done = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=self.folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert (done.returncode == 0) == succeeds, done.stdout + done.stderr
+        return done.stdout + done.stderr

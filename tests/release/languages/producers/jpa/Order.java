@@ -1,0 +1,15 @@
+import javax.persistence.Entity;
+import javax.persistence.Id;
+import javax.persistence.Table;
+
+@Entity(name = "ShopOrder")
+@Table(name = "orders")
+public class Order {
+    @Id
+    private long id;
+    private String status;
+
+    public void setStatus(String status) {
+        this.status = status;
+    }
+}

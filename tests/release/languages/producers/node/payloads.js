@@ -1,0 +1,40 @@
+// Inserts an array with each library, with and without JSON.stringify. A job's topic names the library and the variant.
+import { drizzle } from "drizzle-orm/node-postgres";
+import { json, pgSchema, text } from "drizzle-orm/pg-core";
+import Knex from "knex";
+import { Kysely, PostgresDialect } from "kysely";
+import pg from "pg";
+import postgres from "postgres";
+import { Sequelize } from "sequelize";
+import typeorm from "./data-source.js";
+import { defineModels } from "./orders.js";
+import { connect } from "./prisma.js";
+
+const url = process.env.DATABASE_URL.split("?")[0];
+const pool = new pg.Pool({ connectionString: url });
+const knex = Knex({ client: "pg", connection: url });
+const kysely = new Kysely({ dialect: new PostgresDialect({ pool }) });
+const prisma = connect();
+const sql = postgres(url);
+const sequelize = new Sequelize(url, { logging: false });
+const jobs = pgSchema("outbox").table("job", { topic: text(), payload: json() });
+const INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ($1, $2)";
+defineModels(sequelize);
+await typeorm.initialize();
+
+const libraries = {
+  pg: (topic, payload) => pool.query(INSERT, [topic, payload]),
+  Knex: (topic, payload) => knex.withSchema("outbox").insert({ topic, payload }).into("job"),
+  Kysely: (topic, payload) => kysely.insertInto("outbox.job").values({ topic, payload }).execute(),
+  TypeORM: (topic, payload) => typeorm.manager.query(INSERT, [topic, payload]),
+  Prisma: (topic, payload) => prisma.$executeRaw`INSERT INTO outbox.job (topic, payload) VALUES (${topic}, ${payload}::json)`,
+  "postgres.js": (topic, payload) => sql`INSERT INTO outbox.job (topic, payload) VALUES (${topic}, ${payload}::text::json)`,
+  Drizzle: (topic, payload) => drizzle(pool).insert(jobs).values({ topic, payload }),
+  Sequelize: (topic, payload) => sequelize.models.Job.create({ topic, payload }, { returning: ["id"] }),
+};
+const payload = [{ order_id: 42 }];
+for (const [name, insert] of Object.entries(libraries)) {
+  await insert(`${name}.Yes`, JSON.stringify(payload));
+  await insert(`${name}.No`, payload).catch(() => {}); // The libraries that need JSON.stringify may fail here.
+}
+process.exit(); // closes all connections

@@ -1,0 +1,134 @@
+"""Follows docs/produce/node.md in a new Node.js application, whose database user cannot create roles.
+
+micromamba installs Node.js, and npm installs the libraries.
+"""
+
+import os
+from pathlib import Path
+
+import psycopg
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.database.connection.pool import Database
+from relay.database.schema.diff import diff_schema
+from tests.release.languages.node_app import PAGE, NodeApp
+from tests.support.doc_examples.producers import TRACEPARENT, assert_paid, jobs
+from tests.support.git import git
+from tests.support.markdown import snippet, table
+from tests.support.postgres import Postgres
+from tests.support.repository import ROOT
+
+# The timeout is long because the first test installs Node.js and the npm packages.
+pytestmark = pytest.mark.timeout(600)
+
+ORDERS = "CREATE TABLE orders (id bigint PRIMARY KEY, status text NOT NULL)"
+JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
+MIGRATE = {
+    "prisma": "node prisma-migrate.js",
+    "drizzle": "npx drizzle-kit migrate",
+    "knex": "npx knex migrate:latest",
+    "typeorm": "npx typeorm migration:run -d data-source.js",
+    "kysely": "node kysely-migrate.js",
+}
+
+
+@pytest.fixture
+def app(server: Postgres, tmp_path: Path) -> NodeApp:
+    return NodeApp(tmp_path / "shop", make_conninfo(server.dsn("shop"), user="owner")).create()
+
+
+def execute(dsn: str, *statements: str) -> None:
+    with psycopg.connect(dsn) as connection:
+        for statement in statements:
+            connection.execute(statement.encode())
+
+
+def install_outbox(app: NodeApp, tool: str) -> None:
+    app.export_schema()
+    if tool == "prisma":
+        app.generate_prisma_client()
+    migration = snippet(PAGE, f"{tool} migration")
+    if tool in {"prisma", "drizzle"}:
+        app.shell(migration)
+    else:
+        app.write("migrations/1_outbox.js", migration)
+    app.shell(MIGRATE[tool])
+
+
+def test_guide_yields_an_application_whose_tests_pass(app: NodeApp) -> None:
+    revision = git(ROOT, "rev-parse", "HEAD").decode().strip()
+    app.shell(snippet(PAGE, "install"), variables={"REPOSITORY": f"file://localhost{ROOT}", "REVISION": revision})
+    # uv needs this machine's settings to reach the package index.
+    uv = {**os.environ, "UV_PYTHON_DOWNLOADS": "never", "UV_CACHE_DIR": str(app.folder.with_name("uv"))}
+    app.shell(snippet(PAGE, "export"), variables=uv)
+    app.shell(f"{snippet(PAGE, 'drizzle migration')}{MIGRATE['drizzle']}")
+    execute(app.dsn, ORDERS)
+    app.write("enqueue.test.js", snippet(PAGE, "enqueue test"))
+    app.write("delivery.test.js", snippet(PAGE, "delivery test"))
+    assert "Tests  2 passed (2)" in app.shell("npx vitest run", variables=uv)
+
+
+def test_delivery_test_passes_again_in_the_same_database(app: NodeApp) -> None:
+    install_outbox(app, "knex")
+    execute(app.dsn, ORDERS)
+    app.write("delivery.test.js", snippet(PAGE, "delivery test"))
+    assert app.shell("npx vitest run; npx vitest run").count("Tests  1 passed (1)") == 2
+
+
+def test_enqueue_test_fails_in_strict_mode_if_the_payload_is_encoded_twice(app: NodeApp) -> None:
+    app.export_schema()
+    app.replace("orders.js", "payload: { order_id: orderId, total }", "payload: JSON.stringify({ total })")
+    app.write("enqueue.test.js", snippet(PAGE, "enqueue test"))
+    assert "(payload_encoded_twice)" in app.shell("npx vitest run", succeeds=False)
+
+
+@pytest.mark.parametrize("tool", MIGRATE)
+async def test_migration_installs_the_unmodified_schema(app: NodeApp, tool: str) -> None:
+    install_outbox(app, tool)
+    async with Database(app.dsn, name="test") as database:
+        assert await diff_schema(database) == []
+    assert "nothing to do" in app.shell('RELAY_DATABASE_DSN="$DATABASE_URL" relay migrate')
+
+
+@pytest.mark.parametrize("tool", ["prisma", "typeorm"])
+def test_migration_succeeds_after_a_reset_and_keeps_the_jobs(app: NodeApp, tool: str) -> None:
+    install_outbox(app, tool)
+    capture = f"{ORDERS}; SELECT outbox.capture('orders')"
+    execute(app.dsn, capture, JOB)
+    if tool == "typeorm":
+        app.shell("npx typeorm schema:drop -d data-source.js")
+    else:
+        execute(app.dsn, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")  # what `prisma migrate reset` does
+    app.shell(MIGRATE[tool])
+    execute(app.dsn, capture, "INSERT INTO orders VALUES (1, 'new')")
+    assert [topic for _, topic, *_ in jobs(app.dsn)] == ["order.paid", "orders.created"]
+
+
+def test_table_says_which_libraries_need_json_stringify(app: NodeApp) -> None:
+    install_outbox(app, "prisma")
+    app.shell("node payloads.js")
+    intact = [topic for _, topic, _, payload, _ in jobs(app.dsn) if payload == '[{"order_id":42}]']
+    assert intact == [f"{library}.{answer}" for library, answer, _ in table(PAGE, "library")]
+
+
+@pytest.mark.usefixtures("strict_mode")
+def test_prisma_example_inserts_a_job(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    app = NodeApp(tmp_path / "shop", shop).create()
+    app.generate_prisma_client()
+    assert_paid(shop_owner, app.shell(f"node prisma-pay.js {TRACEPARENT}"), compact=True)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("await tx\n      .insert(jobs)", "await db\n      .insert(jobs)"), ("await tx.update", "await db.update")],
+    ids=["job", "order"],
+)
+def test_strict_mode_rejects_a_drizzle_transaction_that_uses_db_instead_of_tx(app: NodeApp, old: str, new: str) -> None:
+    install_outbox(app, "knex")
+    execute(app.dsn, ORDERS, "INSERT INTO orders VALUES (42, 'new')")
+    app.replace("orders.js", old, new)
+    app.shell("node drizzle-pay.js")  # Nothing else reports the mistake.
+    execute(app.dsn, "SELECT outbox.set_strict_mode('error')")
+    assert "(job_before_lock)" in app.shell("node drizzle-pay.js", succeeds=False)
+    assert len(jobs(app.dsn)) == 1
