@@ -31,6 +31,10 @@ _LIBRARIES = (
 )
 
 
+def node_modules() -> Path:
+    return modules("guide", _LIBRARIES)
+
+
 def producer_examples() -> str:
     """Returns the code in the page's section "Enqueue a job" as one module."""
     section = text(PAGE).partition("\n## Enqueue a job\n")[2].partition("\n## ")[0]
@@ -46,7 +50,7 @@ class NodeApp:
 
     def create(self) -> "NodeApp":
         shutil.copytree(DRIVERS / "node", self.folder)
-        (self.folder / "node_modules").symlink_to(modules("guide", _LIBRARIES))
+        (self.folder / "node_modules").symlink_to(node_modules())
         self.write("package.json", '{"type": "module", "scripts": {"relay": "relay"}}')
         self.write("orders.js", producer_examples())
         return self

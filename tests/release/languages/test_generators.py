@@ -15,9 +15,8 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
-from tests.release.languages.node_app import producer_examples
+from tests.release.languages.node_app import node_modules, producer_examples
 from tests.support.databases import connected
-from tests.support.npm import PACKAGES, modules
 from tests.support.queries import rows
 
 # The timeout is long because the first test installs the npm packages.
@@ -29,7 +28,7 @@ DRIVERS = Path(__file__).parent / "producers"
 @pytest.fixture
 async def outbox(new_database: str, tmp_path: Path) -> str:
     """The DSN of a migrated database with one job. Also writes the code of docs/produce/node.md to `tmp_path`."""
-    (tmp_path / "node_modules").symlink_to(modules("generators", (*PACKAGES, "drizzle-kit@0.31")))
+    (tmp_path / "node_modules").symlink_to(node_modules())
     (tmp_path / "page.mjs").write_text(producer_examples())
     await migrate(new_database)
     async with connected(new_database) as connection:
