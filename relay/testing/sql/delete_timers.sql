@@ -2,4 +2,4 @@
 --
 -- locks   the deleted rows; waits if they are locked.
 -- index   none: a test database is small.
-DELETE FROM outbox.timer
+DELETE FROM outbox.timer WHERE true

@@ -28,4 +28,5 @@ UPDATE outbox.visit v
                            ORDER BY j.run_at, j.id
                            LIMIT 1
                           ) first) <= now() + %(soon_s)s::float8 * interval '1 s')))
+ WHERE v.latest
 RETURNING set_config('synchronous_commit', 'off', true) AS commits

@@ -2,4 +2,4 @@
 --
 -- locks   the rows.
 -- index   none: a test database is small.
-DELETE FROM outbox.job
+DELETE FROM outbox.job WHERE true
