@@ -46,17 +46,18 @@ CREATE FUNCTION outbox.forget_attempts() RETURNS trigger
 AS $$
 BEGIN
     DELETE FROM outbox.attempt a
-     USING (SELECT b.job_id, b.claim
-              FROM outbox.attempt b
-             WHERE b.job_id = NEW.job_id
-               AND b.claim = ANY (ARRAY(
-                   SELECT k.claim
-                     FROM outbox.attempt k
-                    WHERE k.job_id = NEW.job_id
-                    ORDER BY (k.attempt = lead(k.attempt) OVER (ORDER BY k.claim)) IS TRUE, k.claim DESC
-                   OFFSET 50))
-               FOR UPDATE SKIP LOCKED) surplus
-     WHERE a.job_id = surplus.job_id AND a.claim = surplus.claim;
+     WHERE a.job_id = NEW.job_id
+       AND a.claim = ANY (ARRAY(
+           SELECT b.claim
+             FROM outbox.attempt b
+            WHERE b.job_id = NEW.job_id
+              AND b.claim = ANY (ARRAY(
+                  SELECT k.claim
+                    FROM outbox.attempt k
+                   WHERE k.job_id = NEW.job_id
+                   ORDER BY (k.attempt = lead(k.attempt) OVER (ORDER BY k.claim)) IS TRUE, k.claim DESC
+                  OFFSET 50))
+              FOR UPDATE SKIP LOCKED));
     RETURN NULL;
 END
 $$;
