@@ -26,7 +26,7 @@ found AS MATERIALIZED (
            ) j ON true
 ),
 deleted AS (
-    DELETE FROM outbox.expiry e USING due d WHERE e.check_at = d.check_at AND e.job_id = d.job_id
+    DELETE FROM outbox.expiry e USING due d WHERE e.check_at = ANY (ARRAY[d.check_at]) AND e.job_id = d.job_id
 ),
 rescheduled AS (
     INSERT INTO outbox.expiry (check_at, job_id)

@@ -44,7 +44,7 @@ UPDATE outbox.job j
        locked_by = NULL,
        locked_until = NULL
   FROM found f
- WHERE j.id = f.id
+ WHERE j.id = ANY (ARRAY[f.id])
 RETURNING j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
           -- Drop oversized values, which cannot be a valid trace context; as in claim.sql.
           CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,

@@ -14,6 +14,7 @@
 WITH scanned AS MATERIALIZED (
     SELECT j.id, j.destination, CASE WHEN j.holds_lane THEN j.entity_key END AS entity_key, j.finished_at
       FROM outbox.job j
+     CROSS JOIN \ir prefer_index_order.sql
      WHERE j.status = 'dead' AND j.finished_at > coalesce(%(after)s::timestamptz, '-infinity')
        AND j.finished_at < now() - %(age_s)s::float8 * interval '1 s'
        AND outbox.needed_since() > '-infinity'

@@ -21,7 +21,7 @@ WITH found AS MATERIALIZED (
 deleted AS (
     DELETE FROM outbox.timer t
      USING found f
-     WHERE (t.tenant, t.topic, t.name) = (f.tenant, f.topic, f.name)
+     WHERE t.tenant = ANY (ARRAY[f.tenant]) AND t.topic = f.topic AND t.name = f.name
     RETURNING t.tenant, t.topic, t.name, t.run_at, t.destination
 ),
 recorded AS (

@@ -8,4 +8,4 @@ SELECT h.id
   FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS h (id, claims, locked_by)
  WHERE NOT EXISTS (SELECT
                      FROM outbox.job j
-                    WHERE j.id = h.id AND j.claims = h.claims AND j.locked_by = h.locked_by)
+                    WHERE j.id = ANY (ARRAY[h.id]) AND j.claims = h.claims AND j.locked_by = h.locked_by)

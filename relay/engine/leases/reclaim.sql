@@ -30,7 +30,7 @@ expired AS MATERIALIZED (
            j.attempts > coalesce(j.max_attempts, p.max_attempts) AND NOT j.early AS spent,
            -- Whether the job blocks its lane if it becomes dead. Keep in sync with relay/engine/deliver/outcome.py.
            CASE WHEN p.destination = 'ep.'
-                THEN EXISTS (SELECT FROM outbox.endpoint o WHERE o.name = j.destination AND o.on_dead = 'block')
+                THEN (SELECT o.on_dead = 'block' FROM outbox.endpoint o WHERE o.name = j.destination) IS TRUE
                 ELSE p.blocks END
            AND j.entity_key IS NOT NULL AND NOT j.redrive AS blocks
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS s (id, claims, locked_by)
@@ -58,7 +58,7 @@ reclaimed AS (
            locked_by = NULL,
            locked_until = NULL
       FROM expired e
-     WHERE j.id = e.id
+     WHERE j.id = ANY (ARRAY[e.id])
     RETURNING j.id, j.destination, j.entity_key, j.claims, e.attempts, j.status, e.locked_by
 ),
 recorded AS (

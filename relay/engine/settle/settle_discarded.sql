@@ -41,7 +41,7 @@ UPDATE outbox.job j
        locked_by = NULL,
        locked_until = NULL
   FROM decided d
- WHERE j.id = d.id AND j.claims = d.claims AND j.locked_by = d.locked_by
+ WHERE j.id = ANY (ARRAY[d.id]) AND j.claims = d.claims AND j.locked_by = d.locked_by
 RETURNING d.ordinal, j.id, j.destination, j.topic, j.discard_reason, j.superseded_by,
           -- Drop oversized trace context, as in started_job.sql. Valid values never exceed these lengths.
           CASE WHEN octet_length(j.traceparent) <= 512 THEN j.traceparent END AS traceparent,

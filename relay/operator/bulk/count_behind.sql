@@ -4,7 +4,7 @@
 -- For a running job, jobs with a lower id are counted too: a late commit or a redrive can add them to the lane.
 --
 -- locks   none.
--- index   job_pkey, then job_lane.
+-- index   job_pkey, then job_lane. Without IS TRUE, the planner may scan all of job_lane to find the jobs.
 SELECT j.id, b.jobs
   FROM outbox.job j
  CROSS JOIN LATERAL (
@@ -16,4 +16,4 @@ SELECT j.id, b.jobs
                   AND k.id > CASE j.status WHEN 'running' THEN 0 ELSE j.id END AND k.id <> j.id
                 LIMIT %(cap)s) c
        ) b
- WHERE j.id = ANY (%(ids)s::bigint[]) AND j.holds_lane AND j.entity_key IS NOT NULL
+ WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.holds_lane AND j.entity_key IS NOT NULL) IS TRUE

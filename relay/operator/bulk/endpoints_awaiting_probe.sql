@@ -4,7 +4,7 @@
 -- locks   none.
 -- index   endpoint_probe; job_due, the first row per priority, for first attempts and for retries. That lookup is
 --         inlined because outbox_reader may not call outbox.first_run_at.
--- order   name.
+-- order   name, as an expression, so that the planner does not scan endpoint_pkey to avoid the sort.
 SELECT e.name
   FROM outbox.endpoint e
  WHERE e.probe_at > now() AND (%(name)s::text IS NULL OR e.name = %(name)s::text)
@@ -19,4 +19,4 @@ SELECT e.name
                 ORDER BY j.run_at, j.id
                 LIMIT 1
                ) f) <= now()
- ORDER BY e.name
+ ORDER BY e.name || ''

@@ -55,13 +55,17 @@ saved_deliveries AS (
         -- The row can already exist if a replay of this job was stopped by an earlier release.
         ON CONFLICT DO NOTHING
 ),
+replayed AS MATERIALIZED (
+    SELECT p.id AS replay_id, true AS due, coalesce(d.entity_key, '') AS entity_key, d.id
+      FROM redriven d
+      JOIN outbox.replay p ON p.ended_at IS NULL AND p.destination = d.destination
+),
 removed_from_replay AS (
     -- Remove the job from any running replay. Otherwise stopping the replay could undo this redrive; see
     -- replay_restore.sql.
     DELETE FROM outbox.replay_job r
-     USING redriven d, outbox.replay p
-     WHERE p.ended_at IS NULL AND p.destination = d.destination
-       AND r.replay_id = p.id AND r.due AND r.entity_key = coalesce(d.entity_key, '') AND r.job_id = d.id
+     USING replayed d
+     WHERE r.replay_id = ANY (ARRAY[d.replay_id]) AND r.due = d.due AND r.entity_key = d.entity_key AND r.job_id = d.id
 ),
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)

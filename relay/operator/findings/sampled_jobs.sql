@@ -9,12 +9,13 @@
 -- index   job_pkey, one lookup per sampled id.
 -- order   none.
 SELECT DISTINCT hashtextextended(concat_ws(' ', j.id, extract(epoch FROM j.created_at), j.idempotency_key), 0)
-  FROM (SELECT min(k.id) AS first, max(k.id) AS last FROM outbox.job k) e
+  FROM (SELECT k.id FROM outbox.job k ORDER BY k.id LIMIT 1) first
+ CROSS JOIN (SELECT k.id FROM outbox.job k ORDER BY k.id DESC LIMIT 1) last
  CROSS JOIN generate_series(0, 40, 2) AS s (bits)
- CROSS JOIN LATERAL (VALUES ((((e.first - 1) >> s.bits) + 1) << s.bits), ((e.last >> s.bits) << s.bits)) AS round (id)
+ CROSS JOIN LATERAL (VALUES ((((first.id - 1) >> s.bits) + 1) << s.bits), ((last.id >> s.bits) << s.bits)) AS round (id)
  CROSS JOIN LATERAL (
        SELECT k.id, k.created_at, k.idempotency_key
          FROM outbox.job k
-        WHERE k.id >= round.id AND round.id BETWEEN e.first AND e.last
+        WHERE k.id >= round.id AND round.id BETWEEN first.id AND last.id
         ORDER BY k.id
         LIMIT 1) j

@@ -7,7 +7,9 @@
 -- order   job, then slot.
 SELECT j.id, e.name, e.origin
   FROM unnest(%(ids)s::bigint[]) AS i (id)
-  JOIN outbox.job j ON j.id = i.id
+ CROSS JOIN LATERAL (
+       SELECT k.id, k.topic, k.tenant, k.destination, k.created_at FROM outbox.job k WHERE k.id = i.id LIMIT 1
+       ) j
   JOIN outbox.topic t ON t.name = j.topic
  CROSS JOIN LATERAL (
        SELECT k.name, k.origin, k.slot

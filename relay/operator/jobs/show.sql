@@ -49,6 +49,7 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
               (SELECT a.detail FROM outbox.attempt a WHERE a.job_id = k.id ORDER BY a.claim DESC LIMIT 1) AS detail
          FROM outbox.job k
         WHERE k.id = holder.id
+        LIMIT 1
        ) h ON true
  CROSS JOIN LATERAL (
        SELECT count(*) AS jobs

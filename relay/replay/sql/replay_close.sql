@@ -11,7 +11,7 @@
 -- index   replay_job_pkey; job_pkey.
 -- order   due, entity key, id.
 WITH found AS MATERIALIZED (
-    SELECT r.due, r.entity_key, r.job_id, r.finished_at,
+    SELECT r.replay_id, r.due, r.entity_key, r.job_id, r.finished_at,
            row_number() OVER (ORDER BY r.due, r.entity_key, r.job_id) AS ordinal
       FROM outbox.replay_job r
      WHERE r.replay_id = %(id)s
@@ -29,12 +29,14 @@ state AS MATERIALIZED (
                   k.status = 'pending' AND k.attempts = 0 AND k.run_at > k.scheduled_at AND k.run_at > now() AS held
              FROM outbox.job k
             WHERE f.due AND k.id = f.job_id
+            LIMIT 1
            ) j ON true
 ),
 removed AS (
     DELETE FROM outbox.replay_job r
      USING state s
-     WHERE r.replay_id = %(id)s AND r.due = s.due AND r.entity_key = s.entity_key AND r.job_id = s.job_id
+     WHERE r.replay_id = ANY (ARRAY[s.replay_id]) AND r.due = s.due AND r.entity_key = s.entity_key
+       AND r.job_id = s.job_id
        AND (s.status IN ('done', 'dead', 'discarded') OR (s.status IS NULL AND %(stopping)s::boolean))
 )
 SELECT count(*) FILTER (WHERE s.status = 'done' AND NOT s.is_refused) AS delivered,

@@ -16,26 +16,26 @@
 -- index   replay_job_pkey; job_pkey. Without IS TRUE, the planner may choose job_finished for each job.
 -- order   entity key, id.
 WITH batch AS MATERIALIZED (
-    SELECT r.entity_key, r.job_id, r.finished_at
+    SELECT r.replay_id, r.due, r.entity_key, r.job_id, r.finished_at
       FROM outbox.replay_job r
      WHERE r.replay_id = %(id)s AND NOT r.due
      ORDER BY r.entity_key, r.job_id
      LIMIT %(batch_size)s
 ),
 taken AS MATERIALIZED (
-    SELECT f.entity_key, f.job_id, f.finished_at FROM batch f
+    SELECT f.* FROM batch f
      UNION ALL
-    SELECT rest.entity_key, rest.job_id, rest.finished_at
+    SELECT rest.*
       FROM (SELECT f.entity_key, f.job_id FROM batch f ORDER BY f.entity_key DESC, f.job_id DESC LIMIT 1) last
      CROSS JOIN LATERAL (
-           SELECT r.entity_key, r.job_id, r.finished_at
+           SELECT r.replay_id, r.due, r.entity_key, r.job_id, r.finished_at
              FROM outbox.replay_job r
             WHERE r.replay_id = %(id)s AND NOT r.due AND r.entity_key = last.entity_key AND r.job_id > last.job_id
            ) rest
      WHERE last.entity_key <> ''
 ),
 found AS MATERIALIZED (
-    SELECT t.entity_key, j.*
+    SELECT t.replay_id, t.due, t.entity_key, j.*
       FROM taken t
      CROSS JOIN LATERAL (
            SELECT k.id, k.attempts, k.run_at, k.finished_at, k.locked_by
@@ -67,7 +67,7 @@ made_due AS (
            locked_by = NULL,
            locked_until = NULL
       FROM planned p
-     WHERE j.id = p.id
+     WHERE j.id = ANY (ARRAY[p.id])
     RETURNING j.id, p.held
 ),
 saved_deliveries AS (
@@ -82,13 +82,13 @@ marked_due AS (
     UPDATE outbox.replay_job r
        SET due = true
       FROM found f
-     WHERE r.replay_id = %(id)s AND NOT r.due AND r.entity_key = f.entity_key AND r.job_id = f.id
+     WHERE r.replay_id = ANY (ARRAY[f.replay_id]) AND r.due = f.due AND r.entity_key = f.entity_key AND r.job_id = f.id
 ),
 dropped AS (
     DELETE FROM outbox.replay_job r
      USING taken t
-     WHERE r.replay_id = %(id)s AND NOT r.due AND r.entity_key = t.entity_key AND r.job_id = t.job_id
-       AND t.job_id <> ALL (ARRAY(SELECT f.id FROM found f))
+     WHERE r.replay_id = ANY (ARRAY[t.replay_id]) AND r.due = t.due AND r.entity_key = t.entity_key
+       AND r.job_id = t.job_id AND t.job_id <> ALL (ARRAY(SELECT f.id FROM found f))
 )
 SELECT (SELECT count(*) FROM taken) AS jobs,
        ARRAY(SELECT m.id FROM made_due m WHERE m.held) AS held_ids,

@@ -13,8 +13,12 @@ WITH found AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT k.id FROM outbox.job k WHERE k.id = i.id AND k.status IN ('pending', 'blocked') FOR UPDATE
            ) j
-      JOIN outbox.replay_job r
-        ON r.replay_id = %(replay_id)s AND r.due AND r.entity_key = i.entity AND r.job_id = i.id
+     CROSS JOIN LATERAL (
+           SELECT k.*
+             FROM outbox.replay_job k
+            WHERE k.replay_id = %(replay_id)s AND k.due AND k.entity_key = i.entity AND k.job_id = i.id
+            LIMIT 1
+           ) r
 ),
 restored AS (
     UPDATE outbox.job j
@@ -31,13 +35,13 @@ restored AS (
            -- Clear the lease, because this statement's snapshot may still show the job as running; see claim.sql.
            locked_until = NULL
       FROM found f
-     WHERE j.id = f.id
+     WHERE j.id = ANY (ARRAY[f.id])
 ),
 deleted_deliveries AS (
     DELETE FROM outbox.delivery d
      USING found f
-     WHERE d.job_id = ANY (%(ids)s::bigint[]) AND d.job_id = f.id AND d.delivered_at = f.finished_at
+     WHERE d.job_id = ANY (ARRAY[f.id]) AND d.delivered_at = f.finished_at
 )
 DELETE FROM outbox.replay_job r
  USING found f
- WHERE r.replay_id = %(replay_id)s AND r.due AND r.entity_key = f.entity_key AND r.job_id = f.job_id
+ WHERE r.replay_id = ANY (ARRAY[f.replay_id]) AND r.due = f.due AND r.entity_key = f.entity_key AND r.job_id = f.job_id

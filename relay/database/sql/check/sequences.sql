@@ -9,12 +9,14 @@
 -- index   the last row of job_pkey, operation_pkey, attempt_pkey and operation_job; backfill_pkey.
 SELECT f.name, f.next, f.highest
   FROM (SELECT 'job' AS name, s.last_value + s.is_called::integer AS next,
-               greatest((SELECT max(j.id) FROM outbox.job j),
-                        (SELECT max(a.job_id) FROM outbox.attempt a),
-                        (SELECT max(o.job_id) FROM outbox.operation o),
+               greatest((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
+                        (SELECT a.job_id FROM outbox.attempt a ORDER BY a.job_id DESC LIMIT 1),
+                        (SELECT o.job_id FROM outbox.operation o WHERE o.job_id IS NOT NULL
+                          ORDER BY o.job_id DESC LIMIT 1),
                         (SELECT max(b.last_id) FROM outbox.backfill b WHERE b.ended_at IS NULL)) AS highest
           FROM outbox.job_id_seq s
          UNION ALL
-        SELECT 'operation', s.last_value + s.is_called::integer, (SELECT max(o.id) FROM outbox.operation o)
+        SELECT 'operation', s.last_value + s.is_called::integer,
+               (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1)
           FROM outbox.operation_id_seq s) f
  WHERE f.next <= f.highest

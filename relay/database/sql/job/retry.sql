@@ -7,7 +7,7 @@
 -- job was running, and the new values are valid for that row too (see claim.sql).
 --
 -- locks   the jobs. Waits for each lock, and then rechecks the job's state.
--- index   job_pkey.
+-- index   job_pkey. Without IS TRUE, the planner may scan all of job_due for each job.
 -- order   by id, as passed in.
 WITH found AS MATERIALIZED (
     SELECT j.id, j.attempts
@@ -15,7 +15,8 @@ WITH found AS MATERIALIZED (
      CROSS JOIN LATERAL (
            SELECT k.id, k.attempts
              FROM outbox.job k
-            WHERE k.id = i.id AND k.status = 'pending' AND k.attempts > 0 AND greatest(k.run_at, k.planned_at) > now()
+            WHERE k.id = i.id AND (k.status = 'pending' AND k.attempts > 0) IS TRUE
+              AND greatest(k.run_at, k.planned_at) > now()
               FOR UPDATE
            ) j
 ),

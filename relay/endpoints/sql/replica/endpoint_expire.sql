@@ -26,6 +26,6 @@ ended AS MATERIALIZED (
        FOR UPDATE SKIP LOCKED
 ),
 deleted AS (
-    DELETE FROM outbox.tenant_allowance a USING ended o WHERE a.tenant = o.tenant AND a.kind = o.kind
+    DELETE FROM outbox.tenant_allowance a USING ended o WHERE a.tenant = ANY (ARRAY[o.tenant]) AND a.kind = o.kind
 )
 SELECT %(limit)s IN ((SELECT count(*) FROM disabled), (SELECT count(*) FROM ended)) AS more

@@ -87,7 +87,7 @@ written AS (
            state_by = CASE WHEN p.disabled_why IS NULL THEN e.state_by ELSE 'relay' END,
            state_why = coalesce(p.disabled_why, e.state_why)
       FROM planned p
-     WHERE e.name = p.name
+     WHERE e.name = ANY (ARRAY[p.name])
     RETURNING e.name, e.tenant, e.probe_at, p.disabled_why
 ),
 recorded AS (

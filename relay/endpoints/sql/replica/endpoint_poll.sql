@@ -11,6 +11,7 @@
 WITH newest AS MATERIALIZED (
     SELECT j.destination, j.run_at
       FROM outbox.job j
+     CROSS JOIN \ir prefer_index_order.sql
      WHERE j.status = 'pending' AND starts_with(j.destination, 'ep.')
        AND j.run_at <= now() AND j.run_at > now() - %(lookback_s)s::float8 * interval '1 s'
      ORDER BY j.run_at DESC

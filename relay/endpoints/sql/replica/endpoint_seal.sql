@@ -8,4 +8,4 @@ UPDATE outbox.endpoint e
        version = e.version + 1, changed = true
   FROM unnest(%(names)s::text[], %(origins)s::text[], %(key_ids)s::text[], %(sealed)s::bytea[], %(faults)s::text[])
        AS s (name, origin, key_id, sealed, fault)
- WHERE e.name = s.name
+ WHERE e.name = ANY (ARRAY[s.name])

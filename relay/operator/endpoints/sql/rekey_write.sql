@@ -5,4 +5,4 @@
 UPDATE outbox.endpoint e
    SET key_id = %(key_id)s, sealed = s.sealed
   FROM unnest(%(names)s::text[], %(sealed)s::bytea[]) AS s (name, sealed)
- WHERE e.name = s.name
+ WHERE e.name = ANY (ARRAY[s.name])

@@ -83,7 +83,8 @@ replaying AS (
            ) next
      WHERE r.ended_at IS NULL
        AND (r.collected AND r.stopped_at IS NULL AND next.sends IS NOT TRUE
-            AND (next.has_jobs OR NOT EXISTS (SELECT FROM outbox.replay_job n WHERE n.replay_id = r.id AND NOT n.due))
+            AND (next.has_jobs
+                 OR (SELECT n.job_id FROM outbox.replay_job n WHERE n.replay_id = r.id AND NOT n.due LIMIT 1) IS NULL)
             AND (SELECT (SELECT j.status FROM outbox.job j WHERE j.id = d.job_id) IN ('pending', 'blocked')
                    FROM outbox.replay_job d
                   WHERE d.replay_id = r.id AND d.due
