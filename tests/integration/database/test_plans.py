@@ -28,7 +28,7 @@ from tests.support.postgres import Postgres
 pytestmark = pytest.mark.slow
 
 MANY, FEW = 30_000, 200
-UNSEEN = 20_000
+UNSEEN, BURST = 20_000, 4_000
 _EXTREME = re.compile(rb"SELECT (min|max)\(\w\.\w+\)\s+FROM outbox")
 #: Only CLI commands run these statements, so a plan made for an empty table is never reused once it has grown.
 _CLI_ONLY = {"script_check_version", "sequences"}
@@ -68,6 +68,21 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
             with planner.use_statistics("analysed"):
                 planner.explain(case.statement, case.parameters(planner), "generic")
         fill_unanalyzed(producer, UNSEEN)
+        yield planner
+
+
+@pytest.fixture(scope="session")
+def outgrown(postgres: Postgres, template: str) -> Iterator[Planner]:
+    """A planner that cached its plans after ANALYZE found a single job, like a relay at the start of a burst."""
+    dsn = postgres.create_database("outgrown", template=template)
+    with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
+        disable_autovacuum(producer)
+        producer.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
+        producer.execute("VACUUM ANALYZE")
+        for case in CASES.values():
+            with planner.use_statistics("analysed"):
+                planner.explain(case.statement, case.parameters(planner), "generic")
+        fill_unanalyzed(producer, BURST)
         yield planner
 
 
@@ -129,6 +144,15 @@ def test_plan_cached_for_an_empty_table_stays_cheap_once_the_table_is_full(
     case = CASES[name]
     ordinary = cost(small, case, "generic", "analysed")
     assert cost(surprised, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
+
+
+@every_case
+def test_plan_cached_for_a_nearly_empty_analyzed_table_stays_cheap_after_a_burst(
+    small: Planner, outgrown: Planner, name: str
+) -> None:
+    case = CASES[name]
+    ordinary = cost(small, case, "generic", "analysed")
+    assert cost(outgrown, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
 
 
 @pytest.mark.parametrize("name", WITH_EXTREMES)

@@ -316,7 +316,8 @@ CASES = {
     "visit_work, all held": given("visit_work", {**ALL_HELD, "destinations": list(DESTINATIONS)}),
     "visit_work, nothing due": given("visit_work", {**NONE_HELD, "destinations": ["elsewhere"]}),
     "visit_breakers": Case("visit_breakers", open_breakers),
-    "route_failed": given("route_failed", {"batch_size": 64, "actor": "test"}),
+    # The allowance covers the catalog pages that replanning outbox.route_unrouted reads after the statistics change.
+    "route_failed": given("route_failed", {"batch_size": 64, "actor": "test"}, extra=160),
     "merge_record_jobs": given("merge_record_jobs", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, the plan may look up the subscribers once for each of the 64 jobs.
     "merge_missing": given("merge_missing", MERGE, extra=256),

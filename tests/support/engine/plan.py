@@ -14,7 +14,7 @@ from relay.database.statements import CONSTANT_PARAMETERS
 from tests.support.engine.jobs import statement
 
 Mode = Literal["custom", "generic"]
-Statistics = Literal["analysed", "never analysed", "analysed while empty"]
+Statistics = Literal["analysed", "never analysed", "analysed while empty", "analysed while nearly empty"]
 Plan = Mapping[str, Any]
 
 # The planner statistics are stored in these two catalogs, so a transaction can clear them and then roll back.
@@ -22,12 +22,18 @@ _FORGET = """
 DELETE FROM pg_catalog.pg_statistic
  WHERE starelid IN ('outbox.job'::regclass, 'outbox.attempt'::regclass, 'outbox.operation'::regclass);
 UPDATE pg_catalog.pg_class c
-   SET reltuples = {tuples}, relpages = CASE c.relkind WHEN 'i' THEN {index_pages} ELSE 0 END, relallvisible = 0
+   SET reltuples = {tuples}, relpages = CASE c.relkind WHEN 'i' THEN {index_pages} ELSE {pages} END, relallvisible = 0
  WHERE c.oid IN (SELECT 'outbox.job'::regclass
                   UNION ALL
                  SELECT indexrelid FROM pg_catalog.pg_index WHERE indrelid = 'outbox.job'::regclass)
 """
-
+_AUTO_EXPLAIN = """
+LOAD 'auto_explain';
+SET LOCAL auto_explain.log_nested_statements = on;
+SET LOCAL auto_explain.log_format = json;
+SET LOCAL auto_explain.log_level = notice;
+SET LOCAL auto_explain.log_min_duration = 0;
+"""
 
 _SETTINGS = {"local": True, "lock_timeout": "2s", "statement_timeout": "30s", "transaction_timeout": "32s"}
 
@@ -58,9 +64,12 @@ class Planner:
         with self._connection.transaction(force_rollback=True):
             self._connection.execute(statement("settings"), _SETTINGS)
             if statistics == "never analysed":
-                self._connection.execute(_FORGET.format(tuples=-1, index_pages=0).encode())
+                self._connection.execute(_FORGET.format(tuples=-1, pages=0, index_pages=0).encode())
             elif statistics == "analysed while empty":
-                self._connection.execute(_FORGET.format(tuples=0, index_pages=1).encode())
+                self._connection.execute(_FORGET.format(tuples=0, pages=0, index_pages=1).encode())
+            elif statistics == "analysed while nearly empty":
+                # Retention left one row in a large file, so the planner still expects one row once the file is full.
+                self._connection.execute(_FORGET.format(tuples=1, pages="relpages", index_pages="relpages").encode())
             yield
 
     def fetch(self, query: str, *parameters: object) -> list[tuple[Any, ...]]:
@@ -83,6 +92,14 @@ class Planner:
         [[[explained]]] = self._connection.execute(query).fetchall()
         plan: Plan = explained["Plan"]
         return plan
+
+    def nested_plans(self, script: str) -> dict[str, Plan]:
+        """Runs a script. Returns the plans of its statements and of those in its functions and triggers, by text."""
+        messages: list[str] = []
+        self._connection.add_notice_handler(lambda notice: messages.append(notice.message_primary or ""))
+        self._connection.execute(_AUTO_EXPLAIN + script)
+        logged = [json.loads(message.partition("plan:")[2]) for message in messages if message.startswith("duration:")]
+        return {each["Query Text"]: each["Plan"] for each in logged}
 
 
 def nodes(plan: Plan) -> Iterator[Plan]:
