@@ -30,7 +30,7 @@ tenant_endpoint_names AS MATERIALIZED (
 tenant_endpoints AS (
     SELECT d.*
       FROM (SELECT t.name
-              FROM tenant_endpoint_names t, skip_to s
+              FROM tenant_endpoint_names t, skip_to s, \ir prefer_index_order.sql
              WHERE t.name >= %(after_destination)s::text AND t.name < s.name
              ORDER BY t.name) e
      CROSS JOIN LATERAL (
