@@ -18,7 +18,7 @@ jobs:
   # These runners have cgroup v2, so the stage `cluster` is skipped. The job of that name in ci.yml covers it.
   nightly:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360 # the budgets in .ci/nightly allow about 330 minutes
+    timeout-minutes: 360 # the budgets in .ci/nightly allow about 355 minutes
     container:
       image: python:3.11-bookworm # Debian 12, with the Python outside /usr that the stage `image` copies
       options: --privileged # the tests create network namespaces, and build and run the image
