@@ -75,8 +75,8 @@ $$;
 
 -- Returns `written` if this transaction has written to an application table, `locked` if it has only taken a row, table
 -- or advisory lock, and otherwise `none`. Every table counts except the catalogs, this file's tables, and the tables
--- that inserting a job writes to. A table without a visible row in pg_class counts too: it was just dropped, or is
--- newer than the snapshot.
+-- that inserting a job or timer writes to. A table without a visible row in pg_class counts too: it was just dropped,
+-- or is newer than the snapshot.
 --
 -- Reading pg_locks is slow, so the result is cached in a setting. Rolling back to a savepoint undoes both the locks and
 -- the setting.
@@ -96,7 +96,7 @@ BEGIN
          WHERE l.pid = pg_backend_pid()
            AND (l.locktype = 'advisory'
                 OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
-                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure',
+                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure', 'outbox.timer',
                                                 'outbox.current_strict_mode', 'outbox.strict_commit']::regclass[])
                    AND NOT EXISTS (SELECT
                                      FROM pg_class c
@@ -116,7 +116,7 @@ DECLARE
         WHEN 'job_without_write' THEN
             'the transaction that inserted a "%s" job wrote to no application table. Insert the job in the same '
             'transaction as your change, using that transaction''s connection and not the pool. If the job is meant '
-            'to be alone, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
+            'to be sent even if nothing changed, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
         WHEN 'job_before_lock' THEN
             'a "%s" job with an entity key was inserted before its transaction wrote or locked any application row, '
             'so the entity''s events can be delivered out of order. First update the entity''s row or lock it with '
@@ -161,6 +161,8 @@ CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    -- An ORM may set created_at itself, shortly before the transaction begins.
+    new_since CONSTANT timestamptz := now() - interval '1 s';
     callers text;
     job record;
     is_encoded boolean;
@@ -174,7 +176,7 @@ BEGIN
     END IF;
 
     FOR job IN
-        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
+        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at > new_since AND json_typeof(i.payload) = 'string'
     LOOP
         BEGIN
             is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
@@ -188,7 +190,7 @@ BEGIN
     END LOOP;
 
     SELECT i.topic, i.entity_key INTO job
-      FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
+      FROM inserted i WHERE i.created_at > new_since ORDER BY i.entity_key IS NULL LIMIT 1;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;

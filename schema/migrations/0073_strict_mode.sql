@@ -82,7 +82,7 @@ BEGIN
          WHERE l.pid = pg_backend_pid()
            AND (l.locktype = 'advisory'
                 OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
-                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure',
+                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure', 'outbox.timer',
                                                 'outbox.current_strict_mode', 'outbox.strict_commit']::regclass[])
                    AND NOT EXISTS (SELECT
                                      FROM pg_class c
@@ -101,7 +101,7 @@ DECLARE
         WHEN 'job_without_write' THEN
             'the transaction that inserted a "%s" job wrote to no application table. Insert the job in the same '
             'transaction as your change, using that transaction''s connection and not the pool. If the job is meant '
-            'to be alone, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
+            'to be sent even if nothing changed, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
         WHEN 'job_before_lock' THEN
             'a "%s" job with an entity key was inserted before its transaction wrote or locked any application row, '
             'so the entity''s events can be delivered out of order. First update the entity''s row or lock it with '
@@ -142,6 +142,8 @@ CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
+    -- An ORM may set created_at itself, shortly before the transaction begins.
+    new_since CONSTANT timestamptz := now() - interval '1 s';
     callers text;
     job record;
     is_encoded boolean;
@@ -155,7 +157,7 @@ BEGIN
     END IF;
 
     FOR job IN
-        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at = now() AND json_typeof(i.payload) = 'string'
+        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at > new_since AND json_typeof(i.payload) = 'string'
     LOOP
         BEGIN
             is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
@@ -169,7 +171,7 @@ BEGIN
     END LOOP;
 
     SELECT i.topic, i.entity_key INTO job
-      FROM inserted i WHERE i.created_at = now() ORDER BY i.entity_key IS NULL LIMIT 1;
+      FROM inserted i WHERE i.created_at > new_since ORDER BY i.entity_key IS NULL LIMIT 1;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;

@@ -44,6 +44,16 @@ async def test_check_warns_about_strict_mode_but_reports_no_drift(
     assert f"mistakes cause {effect}" in verdicts(result)["strict mode"][1]
 
 
+async def test_check_reports_the_trigger_that_a_schema_only_dump_leaves(relay: Relay, connection: Connection) -> None:
+    await connection.execute("SELECT outbox.set_strict_mode('error'); TRUNCATE outbox.current_strict_mode")
+    try:
+        result = await relay("check", "--json")
+    finally:
+        await connection.execute("SELECT outbox.set_strict_mode('off')")
+    assert levels(result)["strict mode"] == "warning"
+    assert '"off, but its trigger' in result.out
+
+
 async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
     await relay("sync")
     result = await relay("check", "--json")

@@ -74,7 +74,6 @@ CORRECT = {
     "write last at repeatable read": ["SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", KEYED, WRITE],
     "exception block": [f"DO $$ BEGIN {JOB}; EXCEPTION WHEN unique_violation THEN NULL; END $$", WRITE],
     "timer alone": ["SELECT outbox.schedule('order.late', 'order-1', now(), '{}', 'order-1')"],
-    "timer as the change": ["SELECT outbox.unschedule('order.late', 'order-1')", JOB],
     "capture": ["INSERT INTO captured VALUES (1)"],
     "no job": ["INSERT INTO outbox.job (topic, payload) SELECT 'order.paid', '{}' WHERE false"],
     "opt out": [SKIP, KEYED, TWICE],
@@ -98,6 +97,7 @@ MISTAKES = {
     "write last": ("job_before_lock", ["SELECT FROM orders", KEYED, WRITE]),
     "after another job": ("job_before_lock", [JOB, KEYED, WRITE]),
     "lock rolled back": ("job_before_lock", ["SAVEPOINT s", LOCK, KEYED, "ROLLBACK TO s", KEYED, WRITE]),
+    "timer instead of a lock": ("job_before_lock", ["SELECT outbox.unschedule('order.late', 'order-1')", KEYED, WRITE]),
     "second row": ("job_before_lock", [KEYED.replace("VALUES", "VALUES ('order.seen', NULL, '{}'),"), WRITE]),
     "object": ("payload_encoded_twice", [WRITE, TWICE]),
     "array": ("payload_encoded_twice", [WRITE, TWICE.replace('{"id": 1}', "\n [1]")]),
@@ -289,6 +289,11 @@ async def test_dump_without_the_mode_can_replace_a_database_in_strict_mode(
         await staging.execute(b"SELECT outbox.set_strict_mode('error')")
         restore(postgres, tmp_path / "dump", copy, "--clean")
         await staging.execute(KEYED.encode())
+
+
+async def test_job_with_its_own_creation_time_is_checked(owner: Connection) -> None:
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
+        await owner.execute(b"INSERT INTO outbox.job (topic, payload, created_at) VALUES ('t', '1', clock_timestamp())")
 
 
 async def test_timer_and_snapshot_jobs_are_not_checked(owner: Connection) -> None:
