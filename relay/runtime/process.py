@@ -114,9 +114,12 @@ class Process:
             )
 
     def _payload_share(self) -> tuple[int, int]:
-        """Returns each dispatcher's payload budget and ceiling. If endpoints are enabled, they get half of each."""
+        """Returns each dispatcher's payload budget and ceiling. If endpoints are enabled, they get half of each.
+
+        Without configured destinations, endpoints get the whole ceiling.
+        """
         groups = 1 if self.senders.endpoints is None else 2
-        return self.payload_plan.size // groups, self.payload_plan.ceiling // groups
+        return self.payload_plan.size // groups, self.payload_plan.ceiling // (groups if self.destinations else 1)
 
     def resize_payload_budget(self) -> None:
         """Recomputes the payload budget after a reload, because new destinations and body templates need memory too."""

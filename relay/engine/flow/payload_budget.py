@@ -1,76 +1,70 @@
 """Divides a replica's payload memory among its destinations. No I/O.
 
-Requests are never aborted to free memory, so a hung receiver keeps its payloads until the deadline. Part of the memory
-is therefore reserved for receivers that respond promptly. A claim, or a settle that chains jobs, may fetch the largest
-of these amounts for a destination:
+Requests are never aborted to free memory, so a hung receiver keeps its payloads until the deadline. A claim, or a
+settle that chains jobs, may therefore fetch only the largest of these amounts for a destination:
 
 - **A share of the budget.** Half of the free budget is divided equally, because libpq and Python each hold a copy of
-  the result while it is read. A destination that already holds payloads gets less. Destinations that are not prompt
-  leave a quarter of the budget free.
+  the result while it is read. A destination that already holds payloads gets less. A quarter of the budget is reserved
+  for *prompt* destinations; see `Tier`.
 - **1 MiB in total,** even if the budget is exhausted, so that any one payload fits.
-- **256 KiB in total,** so that small jobs continue when there is no room for large ones.
+- **16 to 64 KiB in total,** so that small jobs always continue.
 
-All three amounts also have to fit within the *ceiling*, the memory that the replica can afford for payloads. A
-destination's *tier* determines how much of the ceiling may be in use:
+The first two amounts also have to fit within the *ceiling*, the memory that the replica can afford for payloads. Prompt
+destinations may use all of it, and the others share half of it.
 
-| Tier    | Destinations                                                   | Any job | Small jobs |
-|---------|----------------------------------------------------------------|---------|------------|
-| prompt  | "answering" in `fair_slots`, and idle or succeeded in last 1 s | All     | All        |
-| unknown | Untried, or "answering" with no recent response                | 6/8     | 7/8        |
-| slow    | Slow, faltering or failing                                     | 5/8     | 6/8        |
-
-A destination whose next job does not fit joins its tier's wait queue, and is *granted* the job's size when there is
-room. In addition, the destination that has waited longest may *overdraw* by one payload, so no job starves.
+A destination whose next job does not fit waits until it is *granted* that job's size. Each tier has its own wait queue,
+and may use an eighth of the ceiling even if the shared half is full. Hung receivers in one tier therefore do not block
+the other tiers. In addition, the destination that has waited longest may *overdraw* by one job, so no job starves.
 """
 
 import math
 from collections.abc import Callable, Sequence
-from enum import IntEnum
-from typing import NamedTuple
+from typing import Literal, NamedTuple, get_args
 
 from relay.engine.flow.fair_slots import RECENT_S, SlotAllocation
 from relay.model.claim import MAX_PAYLOAD_BYTES
 
-_SMALL_BYTES, _OVERTAKING_BYTES = 256 << 10, 64 << 10
-# A destination may always hold this much. The connection budget limits the number of such destinations.
-MIN_BYTES = 16 << 10
+#: The tiers, in the order in which they get free memory:
+#:
+#: - prompt: Responds within 1 s, and has done so since payloads began to accumulate. An earlier success does not count,
+#:   because many receivers can begin to hang at the same time.
+#: - small: Like idle or untried, but its job has at most 256 KiB.
+#: - idle: Its last attempt succeeded, but it is neither prompt nor slow.
+#: - untried: Has had no attempt yet.
+#: - slow: Is being sent jobs, and takes over 1 s to respond.
+#: - failing: Its last attempt failed.
+Tier = Literal["prompt", "small", "idle", "untried", "slow", "failing"]
+# In these tiers, the most recent waiter goes first. Otherwise, a new job would wait for all receivers that hang.
+_NEWEST_FIRST: tuple[Tier, ...] = ("small", "idle", "untried")
+
+_SMALL_JOB_BYTES = 256 << 10
+# A destination may always hold `MIN_BYTES`. The connection budget limits the number of such destinations.
+MIN_BYTES, _MAX_FLOOR_BYTES = 16 << 10, 64 << 10
 # Free memory is split among at most this many concurrent claims, so that claims stuck on unresponsive databases cannot
 # shrink the other claims to nothing.
 _MAX_PARTS = 16
-# An unused grant expires, because its destination may have been paused. The overdraft keeps no memory from other
-# destinations, so it lasts long enough for a failing destination to get a connection slot.
-_GRANT_TTL_S, _OVERDRAFT_TTL_S = 2.0, 30.0
-
-
-class Tier(IntEnum):
-    """A destination's priority for memory. The value is how many eighths of the ceiling the tier may fill."""
-
-    PROMPT = 8
-    UNKNOWN = 6
-    SLOW = 5
+# An unused grant expires, because its destination may have been paused. A failing destination gets more time, because
+# it may also have to wait for a connection slot.
+_GRANT_TTL_S, _FAILING_GRANT_TTL_S = 2.0, 30.0
 
 
 class PayloadAccount:
     """One destination's waiting and in-flight payloads. Only `PayloadBudget` changes it."""
 
-    __slots__ = ("allocation", "in_use", "is_prompt")
+    __slots__ = ("allocation", "in_use", "job_bytes", "tier")
 
     def __init__(self, allocation: SlotAllocation) -> None:
         self.allocation = allocation
         self.in_use = 0
-        #: Whether the destination was in the prompt tier when its limit was last computed.
-        self.is_prompt = False
+        #: The size of the last job that did not fit.
+        self.job_bytes = MAX_PAYLOAD_BYTES
+        #: The destination's tier when its limit was last computed.
+        self.tier: Tier = "untried"
 
 
 class _Waiter(NamedTuple):
-    needed_bytes: int
     since_s: float
     wake: Callable[[str], None]
-
-
-class _Grant(NamedTuple):
-    size: int
-    until_s: float
 
 
 class PayloadBudget:
@@ -80,7 +74,7 @@ class PayloadBudget:
     on several databases can therefore fetch too much; see `can_accept`.
     """
 
-    def __init__(self, size: int, ceiling: float = math.inf) -> None:
+    def __init__(self, size: int, ceiling: int = 1 << 50) -> None:
         self.size = size
         self.ceiling = ceiling
         self.in_use = 0
@@ -88,11 +82,15 @@ class PayloadBudget:
         self.running_claims = 0
         #: Whether any destination waits, has a grant or has overdrawn. If so, call `admit` after freeing payloads.
         self.is_contended = False
-        self._prompt_in_use = 0
-        self._wait_queues: dict[Tier, dict[PayloadAccount, _Waiter]] = {tier: {} for tier in Tier}
-        self._grants: dict[PayloadAccount, _Grant] = {}
-        # The total size of the grants, as of the last call to `admit`.
-        self._granted = 0
+        self._held = dict.fromkeys(get_args(Tier), 0)
+        # When the payloads last exceeded an eighth of the budget, or infinity while they are below that level.
+        self._accumulating_since_s = math.inf
+        # All waiters, oldest first, and the same destinations by tier.
+        self._waiters: dict[PayloadAccount, _Waiter] = {}
+        self._wait_queues: dict[Tier, dict[PayloadAccount, None]] = {tier: {} for tier in get_args(Tier)}
+        # When each grant expires, and each tier's granted bytes as of the last call to `admit`.
+        self._grants: dict[PayloadAccount, float] = {}
+        self._granted = dict.fromkeys(get_args(Tier), 0)
         self._overdrawn: PayloadAccount | None = None
 
     def resize(self, size: int, ceiling: int) -> None:
@@ -103,15 +101,14 @@ class PayloadBudget:
         """Records that a destination has fetched (positive) or freed (negative) payload bytes."""
         account.in_use += change
         self.in_use += change
-        if account.is_prompt:
-            self._prompt_in_use += change
+        self._held[account.tier] += change
 
     def can_accept(self, account: PayloadAccount, size: int) -> bool:
         """Whether to keep a fetched job. It is false only if concurrent statements have used up the budget."""
         return (
             self.in_use <= self.size
             or account.in_use + size <= MAX_PAYLOAD_BYTES + MIN_BYTES
-            or (account.is_prompt and self._prompt_in_use <= self.size // 4)
+            or (account.tier == "prompt" and self._held["prompt"] <= self.size // 4)
         )
 
     def claim_limits(self, accounts: Sequence[PayloadAccount], now_s: float) -> list[int]:
@@ -122,7 +119,7 @@ class PayloadBudget:
         if not self._grants:
             return limits
         return [
-            max(limit, self._grants[account].size) if account in self._grants else limit
+            max(limit, account.job_bytes) if account in self._grants else limit
             for account, limit in zip(accounts, limits, strict=True)
         ]
 
@@ -131,46 +128,71 @@ class PayloadBudget:
         return self._limits(accounts, now_s, parts=2)
 
     def _limits(self, accounts: Sequence[PayloadAccount], now_s: float, *, parts: int) -> list[int]:
+        is_accumulating = self.in_use > self.size // 8
+        self._accumulating_since_s = min(self._accumulating_since_s, now_s) if is_accumulating else math.inf
+        floor = (self.ceiling * 7 // 8 - self.in_use) // parts // max(16, 2 * len(accounts))
+        floor = max(MIN_BYTES, min(floor, _MAX_FLOOR_BYTES))
         limits, planned = [], 0
         for account in accounts:
-            tier, held = self._update_tier(account, now_s), account.in_use
-            # Destinations that wait for memory go first.
-            room = 0 if self._wait_queues[tier] else self._room(tier) / parts
-            limit = min(self._free_budget(account, parts), room) / (2 * len(accounts))
-            if account is self._overdrawn:
-                limit, total = 0, MIN_BYTES
-            elif 2 * (planned + MAX_PAYLOAD_BYTES) <= room:
-                total = MAX_PAYLOAD_BYTES + min(held, MIN_BYTES)
-            else:
-                small_room = self._room(min(tier + 1, Tier.PROMPT)) / parts - 2 * planned
-                # The prompt tier has no separate room for small jobs, so they could keep its wait queue from moving.
-                is_overtaking = tier is Tier.PROMPT and bool(self._wait_queues[tier])
-                total = max(MIN_BYTES, int(min(_OVERTAKING_BYTES if is_overtaking else _SMALL_BYTES, small_room / 4)))
-            limits.append(int(max(0, limit, total - held)))
+            self._update_tier(account, now_s)
+            held, room = account.in_use, self._room_without_grant(account) // parts
+            share = min(self._free_budget(account, parts), room) // (2 * len(accounts))
+            fits_any_job = 2 * (planned + MAX_PAYLOAD_BYTES) <= room
+            total = MAX_PAYLOAD_BYTES + min(held, MIN_BYTES) if fits_any_job else floor
+            limits.append(0 if account is self._overdrawn else max(0, share, total - held))
             planned += limits[-1]
         return limits
 
     def _free_budget(self, account: PayloadAccount, parts: int) -> int:
         """Returns the part of the budget that a destination's share is computed from."""
-        others, unreserved = self.in_use - self._prompt_in_use, self.size - self.size // 4
-        if account.is_prompt:
-            return (self.size - self._prompt_in_use - min(others, unreserved)) // parts - account.in_use
+        prompt = self._held["prompt"]
+        others, unreserved = self.in_use - prompt, self.size - self.size // 4
+        if account.tier == "prompt":
+            return (self.size - prompt - min(others, unreserved)) // parts - account.in_use
         return min((self.size - self.in_use) // parts - account.in_use, (unreserved - others) // parts)
 
-    def _room(self, eighths: int) -> float:
-        """Returns the bytes that are free within this many eighths of the ceiling."""
-        return self.ceiling * eighths / 8 - self.in_use - 2 * self._granted
+    def _room_without_grant(self, account: PayloadAccount) -> int:
+        """Returns the free part of the ceiling that a destination may use without waiting in its tier's queue."""
+        if self._wait_queues[account.tier]:
+            return 0
+        room = self._room(account.tier)
+        if account.allocation.is_failing or account.allocation.health_class == "untried":
+            # These receivers may well hang. Leave most of the memory for grants, which cover only one job each.
+            return min(room, self.ceiling // 4 - self.in_use)
+        return room
 
-    def _update_tier(self, account: PayloadAccount, now_s: float) -> Tier:
-        allocation = account.allocation
-        is_prompt = allocation.health_class == "answering" and (
-            not account.in_use or now_s - allocation.last_healthy_s <= RECENT_S
-        )
-        self._prompt_in_use += (is_prompt - account.is_prompt) * account.in_use
-        account.is_prompt = is_prompt
-        if is_prompt:
-            return Tier.PROMPT
-        return Tier.SLOW if allocation.is_slow or allocation.is_failing else Tier.UNKNOWN
+    def _room(self, tier: Tier) -> int:
+        """Returns how many more bytes a tier may hold. A grant counts twice, like the result of a claim."""
+        total, own, prompt = self.in_use, self._held[tier], self._held["prompt"]
+        if self.is_contended:
+            total += 2 * sum(self._granted.values())
+            own, prompt = own + 2 * self._granted[tier], prompt + 2 * self._granted["prompt"]
+        if tier != "prompt":
+            return min(self.ceiling - total, max(self.ceiling // 2 - (total - prompt), self.ceiling // 8 - own))
+        others_wait = len(self._waiters) > len(self._wait_queues["prompt"])
+        return min(self.ceiling - total, self.ceiling * 3 // 8 - own) if others_wait else self.ceiling - total
+
+    def _update_tier(self, account: PayloadAccount, now_s: float) -> None:
+        if account in self._waiters or account in self._grants:
+            return
+        allocation, tier = account.allocation, account.tier
+        is_recent = now_s - allocation.last_healthy_s <= RECENT_S
+        if allocation.is_failing:
+            account.tier = "failing"
+        elif allocation.is_slow and (is_recent or account.in_use):
+            account.tier = "slow"
+        elif (
+            not allocation.is_slow
+            and allocation.last_healthy_s >= self._accumulating_since_s
+            and (is_recent or not account.in_use)
+        ):
+            account.tier = "prompt"
+        elif account.job_bytes <= _SMALL_JOB_BYTES:
+            account.tier = "small"
+        else:
+            account.tier = "untried" if allocation.health_class == "untried" else "idle"
+        self._held[tier] -= account.in_use
+        self._held[account.tier] += account.in_use
 
     def end_claim(self, account: PayloadAccount, needed_bytes: int, wake: Callable[[str], None], now_s: float) -> None:
         """Ends a destination's grant. `needed_bytes` is the size of the next job if that job did not fit, or else 0.
@@ -179,38 +201,48 @@ class PayloadBudget:
         not wait here, because it claims again when one of its requests finishes.
         """
         self._grants.pop(account, None)
-        is_waiting = any(account in wait_queue for wait_queue in self._wait_queues.values())
-        if 0 < needed_bytes <= MAX_PAYLOAD_BYTES and account.in_use <= MIN_BYTES and not is_waiting:
-            self._wait_queues[self._update_tier(account, now_s)][account] = _Waiter(needed_bytes, now_s, wake)
+        if 0 < needed_bytes <= MAX_PAYLOAD_BYTES and account.in_use <= MIN_BYTES:
+            account.job_bytes = needed_bytes
+            self._update_tier(account, now_s)
+            self._waiters.setdefault(account, _Waiter(now_s, wake))
+            self._wait_queues[account.tier][account] = None
+            self.is_contended = True
         self.admit(now_s)
 
     def forget(self, account: PayloadAccount) -> None:
         """Removes a destination that is no longer served from the wait queues. Its payloads still count."""
         self._grants.pop(account, None)
-        for wait_queue in self._wait_queues.values():
-            wait_queue.pop(account, None)
+        self._waiters.pop(account, None)
+        self._wait_queues[account.tier].pop(account, None)
 
     def admit(self, now_s: float) -> None:
         """Grants memory to as many waiting destinations as possible, and wakes them."""
-        self._grants = {account: grant for account, grant in self._grants.items() if now_s < grant.until_s}
-        self._granted = sum(grant.size for account, grant in self._grants.items() if account is not self._overdrawn)
+        self._grants = {account: until_s for account, until_s in self._grants.items() if now_s < until_s}
+        self._granted = dict.fromkeys(self._granted, 0)
+        for account in self._grants:
+            self._granted[account.tier] += account.job_bytes
         admitted = []
         for tier, wait_queue in self._wait_queues.items():
             while wait_queue:
-                # The most recent unknown destination goes first, or a new job would wait for all receivers that hang.
-                account = next(reversed(wait_queue) if tier is Tier.UNKNOWN else iter(wait_queue))
-                if 2 * wait_queue[account].needed_bytes > self._room(tier):
+                account = next(reversed(wait_queue) if tier in _NEWEST_FIRST else iter(wait_queue))
+                if account.job_bytes > self._room(tier):
                     break
-                admitted.append((account, waiter := wait_queue.pop(account)))
-                self._grants[account] = _Grant(waiter.needed_bytes, now_s + _GRANT_TTL_S)
-                self._granted += waiter.needed_bytes
+                admitted.append((account, self._grant(account, now_s)))
         if self._overdrawn and self._overdrawn not in self._grants and self._overdrawn.in_use <= MIN_BYTES:
             self._overdrawn = None
-        if self._overdrawn is None and (wait_queues := [each for each in self._wait_queues.values() if each]):
-            wait_queue = min(wait_queues, key=lambda each: next(iter(each.values())).since_s)
-            self._overdrawn = account = next(iter(wait_queue))
-            admitted.append((account, wait_queue.pop(account)))
-            self._grants[account] = _Grant(MAX_PAYLOAD_BYTES, now_s + _OVERDRAFT_TTL_S)
+        if self._overdrawn is None and self._waiters:
+            self._overdrawn = account = next(iter(self._waiters))
+            admitted.append((account, self._grant(account, now_s)))
         self.is_contended = bool(self._overdrawn or self._grants)
         for account, waiter in admitted:
             waiter.wake(account.allocation.name)
+
+    def _grant(self, account: PayloadAccount, now_s: float) -> _Waiter:
+        del self._wait_queues[account.tier][account]
+        self._grants[account] = now_s + (_FAILING_GRANT_TTL_S if account.tier == "failing" else _GRANT_TTL_S)
+        self._granted[account.tier] += account.job_bytes
+        return self._waiters.pop(account)
+
+    def longest_wait(self, now_s: float) -> tuple[float, int]:
+        """Returns the seconds for which the oldest waiter has waited, and the number of waiters."""
+        return next((now_s - waiter.since_s for waiter in self._waiters.values()), 0.0), len(self._waiters)

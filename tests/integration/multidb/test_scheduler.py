@@ -11,8 +11,8 @@ from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.dispatch.slots import SharedSlots
 from relay.engine.fleet.state import build_state
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
-from relay.engine.flow.fair_slots import FairSlots
-from relay.engine.flow.payload_budget import PayloadBudget
+from relay.engine.flow.fair_slots import FairSlots, SlotAllocation
+from relay.engine.flow.payload_budget import PayloadAccount, PayloadBudget
 from relay.model.delivery import AttemptResult, Settlement
 from relay.model.destination import Destination
 from relay.model.flow import FlowState, StoredHold
@@ -22,6 +22,7 @@ from relay.multidb.queue import SharedQueue
 from relay.multidb.scheduler import DatabaseScheduler
 from tests.support.clock import skip_time
 from tests.support.engine.stage import LEASE_S, job
+from tests.support.log_records import relay_records
 from tests.support.waiting import eventually
 
 __all__ = ["skip_time"]  # a fixture
@@ -205,3 +206,16 @@ def test_prioritized_jobs_alternate_with_already_waiting_jobs():
     for each in jobs("quiet", 1, 2):
         queue.put_prioritized(each)
     assert [queue.pop().database_name for _ in range(6)] == ["quiet", "busy", "quiet", "busy", "busy", "busy"]
+
+
+async def test_long_wait_for_memory_is_logged_once(skip_time, caplog):
+    async with scheduling() as made:
+        payloads = made.scheduler.dispatcher.payloads
+        payloads.resize(1_000, 1_000)
+        hung = PayloadAccount(SlotAllocation("hung"))
+        payloads.end_claim(hung, 900_000, lambda _name: None, time.monotonic())
+        payloads.count(hung, 900_000)
+        for _ in range(3):
+            made.a.report_backlog("shop", has_more=True, has_retries=False, limit="payload", needed_bytes=900_000)
+            skip_time(6)
+    assert [each.getMessage() for each in relay_records(caplog)] == ["memory_limit_low"]

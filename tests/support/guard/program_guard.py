@@ -24,7 +24,7 @@ BLOCKED_MESSAGE = (
 INSTALLER_MESSAGE = "this installer needs the network; a test that runs it belongs in tests/release"
 _ROOT = Path(__file__).parents[3]
 _INSTALLERS = {"pip", "pip3", "uv", "uvx"}
-_FULL_PATH = r"/[\w./+-]*bin/[\w.+-]+"
+_FULL_PATH = r"(?<![\w.])/[\w./+-]*bin/[\w.+-]+"
 
 
 def _is_own(path: str) -> bool:

@@ -9,6 +9,7 @@ from relay.engine.flow.payload_budget import MIN_BYTES, PayloadAccount, PayloadB
 
 MIB = 1 << 20
 SLOTS = 16
+HUNG_HISTORIES = pytest.mark.parametrize("hung_latency_s", [None, 0.1, 5.0], ids=["no history", "was fast", "was slow"])
 
 
 class Memory:
@@ -27,11 +28,13 @@ class Memory:
         return name
 
     def add_hung(self, count, job_bytes=MIB, latency_s=None):
-        """Adds destinations that claim all they can, and never finish a request."""
+        """Adds destinations that never finish a request. `latency_s` is that of an earlier response."""
         names = [self.add(f"hung-{len(self.accounts)}", job_bytes, latency_s) for _ in range(count)]
+        self.now_s += 0.01
         for start in range(0, count, 50):
             self.claim(*names[start : start + 50], slots=1)
         self.claim_woken()
+        self.now_s += 0.01
         return names
 
     def respond(self, name, latency_s):
@@ -65,23 +68,25 @@ class Memory:
         """Returns how many requests the destination reaches by claiming repeatedly."""
         for _ in range(SLOTS):
             self.claim(name)
+            self.claim_woken()
         return self.in_flight(name)
 
 
 def test_claim_splits_half_of_the_payload_budget_equally_among_destinations():
     memory = Memory(8, 1_000)
-    assert memory.limits(memory.add("shop", 1, 0.1), memory.add("mail", 1, 0.1)) == [2 * MIB, 2 * MIB]
+    # The last quarter is reserved.
+    assert memory.limits(memory.add("shop", 1), memory.add("mail", 1)) == [1.5 * MIB, 1.5 * MIB]
 
 
 def test_concurrent_claims_split_the_free_budget():
     memory = Memory(64, 1_000)
     memory.budget.running_claims = 4
-    assert memory.limits(memory.add("shop", 1, 0.1)) == [8 * MIB]
+    assert memory.limits(memory.add("shop", 1, 0.1)) == [6 * MIB]
 
 
 def test_single_slow_destination_gets_half_of_the_budget():
     memory = Memory(16, 16)
-    assert memory.concurrency(memory.add("slow", MIB, 5.0)) in {8, 9}
+    assert memory.concurrency(memory.add("slow", MIB, 5.0)) in {7, 8, 9}
 
 
 def test_every_destination_gets_one_job_beyond_the_budget_if_memory_is_plentiful():
@@ -94,7 +99,7 @@ def test_every_destination_gets_one_job_beyond_the_budget_if_memory_is_plentiful
 def test_hung_destinations_stay_within_the_ceiling(job_bytes, latency_s):
     memory = Memory(12, 12)
     memory.add_hung(1_000, job_bytes, latency_s)
-    assert 6 * MIB <= memory.budget.in_use <= 13 * MIB
+    assert 5 * MIB <= memory.budget.in_use <= 13 * MIB
 
 
 @pytest.mark.parametrize(("size_mib", "ceiling_mib"), [(8, 12), (62, 62), (8, 10_000)])
@@ -106,17 +111,42 @@ def test_small_jobs_use_every_slot_next_to_hung_destinations(size_mib, ceiling_m
 
 
 @pytest.mark.parametrize(("size_mib", "ceiling_mib", "expected"), [(8, 12, 5), (62, 62, SLOTS), (128, 10_000, SLOTS)])
-def test_prompt_destination_sends_200_kb_jobs_concurrently_next_to_hung_destinations(size_mib, ceiling_mib, expected):
+@HUNG_HISTORIES
+def test_prompt_destination_sends_200_kb_jobs_concurrently_next_to_hung_destinations(
+    size_mib, ceiling_mib, expected, hung_latency_s
+):
     memory = Memory(size_mib, ceiling_mib)
-    memory.add_hung(400)
+    memory.add_hung(400, latency_s=hung_latency_s)
     assert memory.concurrency(memory.add("healthy", 200_000, 0.1)) >= expected
 
 
 @pytest.mark.parametrize(("job_bytes", "latency_s"), [(200_000, None), (MIB, 0.1)], ids=["untried", "prompt"])
-def test_healthy_destination_does_not_wait_for_hung_destinations_at_the_smallest_budget(job_bytes, latency_s):
+@HUNG_HISTORIES
+def test_healthy_destination_does_not_wait_for_hung_destinations(job_bytes, latency_s, hung_latency_s):
+    memory = Memory(8, 12)
+    memory.add_hung(400, latency_s=hung_latency_s)
+    assert memory.concurrency(memory.add("healthy", job_bytes, latency_s)) >= 1
+
+
+@pytest.mark.parametrize("idle_s", [0, 5], ids=["busy", "idle"])
+def test_slow_destination_does_not_wait_for_untried_destinations_that_hang(idle_s):
     memory = Memory(8, 12)
     memory.add_hung(400)
-    assert memory.concurrency(memory.add("healthy", job_bytes, latency_s)) >= 1
+    memory.add("slow", MIB, 1.2)
+    memory.now_s += idle_s
+    assert memory.concurrency("slow") >= 1
+
+
+def test_untried_destination_does_not_wait_for_slow_destinations():
+    memory = Memory(8, 12)
+    memory.add_hung(400, latency_s=5.0)
+    assert memory.concurrency(memory.add("new", MIB)) >= 1
+
+
+def test_success_before_payloads_accumulated_gives_no_access_to_the_reserve():
+    memory = Memory(62, 62)
+    memory.add_hung(400, latency_s=0.1)
+    assert memory.budget.in_use <= 33 * MIB
 
 
 def test_destination_that_stops_responding_loses_the_reserve():
@@ -124,7 +154,7 @@ def test_destination_that_stops_responding_loses_the_reserve():
     memory.add_hung(400)
     memory.claim(name := memory.add("healthy", MIB, 0.1), slots=1)
     memory.now_s += 1.5
-    assert memory.concurrency(name) == 1
+    assert memory.concurrency(name) < SLOTS // 2
 
 
 def test_newest_untried_destination_gets_the_first_memory_that_is_freed():
@@ -181,6 +211,7 @@ def test_no_destination_starves_while_prompt_destinations_fill_the_memory(seed):
         name = rng.choice(list(latencies_s))
         if memory.in_flight(name):
             delivered.add(name)
+            memory.respond(name, latencies_s[name] or 0.1)
             memory.finish(name)
         memory.claim(name)
         memory.claim_woken()
