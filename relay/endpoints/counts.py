@@ -18,7 +18,7 @@ _ADVICE = with_copy_warning(
 
 
 @dataclass(frozen=True, slots=True)
-class Census:
+class EndpointCounts:
     """Counts across all endpoints. `more`, `waiting_more` and `dead_more` mean that the respective counts were capped.
 
     An endpoint is `failing` if it is active and its last attempt failed. `failing_tenants` counts the tenants with a
@@ -50,21 +50,21 @@ class Census:
         return self.pending + self.blocked
 
 
-def sum_counts(per_database: Sequence[Census]) -> Census:
+def sum_counts(per_database: Sequence[EndpointCounts]) -> EndpointCounts:
     """Returns the sum of several databases' endpoint counts."""
     columns = zip(*map(astuple, per_database), strict=True)
     values: list[Any] = [any(column) if isinstance(column[0], bool) else sum(column) for column in columns]
-    return Census(*values)
+    return EndpointCounts(*values)
 
 
 class SummaryPart(NamedTuple):
-    """One part of the summary line, and the name of the `Census` field that it shows."""
+    """One part of the summary line, and the name of the `EndpointCounts` field that it shows."""
 
     field: str
     text: str
 
 
-def summary_parts(counts: Census) -> list[SummaryPart]:
+def summary_parts(counts: EndpointCounts) -> list[SummaryPart]:
     """Returns the parts of the summary line, total first. Omits paused endpoints and dead letters if there are none."""
     plus = "+" if counts.more else ""
     parts = [
@@ -78,13 +78,13 @@ def summary_parts(counts: Census) -> list[SummaryPart]:
     return [part for part in parts if part.field not in {"paused", "dead"} or getattr(counts, part.field)]
 
 
-def format_summary(counts: Census, *, with_jobs: bool = True) -> str:
+def format_summary(counts: EndpointCounts, *, with_jobs: bool = True) -> str:
     """Returns a line such as `3 endpoints: 1 failing, 1 disabled, 5 jobs waiting`."""
     total, *others = (part.text for part in summary_parts(counts) if with_jobs or part.field not in {"waiting", "dead"})
     return f"{total}: {', '.join(others)}"
 
 
-def detect_outage(counts: Census, delivered_per_h: float) -> Advice | None:
+def detect_outage(counts: EndpointCounts, delivered_per_h: float) -> Advice | None:
     """Returns advice if so many endpoints are failing together that their tenants are unlikely to be the cause.
 
     The first rule is that most active endpoints are failing. But an endpoint without jobs cannot fail, so that rule

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 from relay.model.endpoints import EndpointState
 from relay.rules.diagnosis.destination_condition import format_learned_limit
 from relay.text.counts import format_topics
@@ -39,7 +39,7 @@ class EndpointCondition:
     now: datetime
     collects_until: datetime | None = None
     sifts: bool = False
-    learned: Learned | None = None
+    learned: LearnedLimits | None = None
     retried_topics: Sequence[str] = ()
 
 

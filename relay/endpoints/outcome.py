@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from relay.engine.flow.breaker import FAILURES_TO_OPEN
 from relay.model.delivery import ErrorClass, RequestError, RequestResult, Settlement
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 
 
 class EndpointOutcome(NamedTuple):
@@ -38,7 +38,7 @@ class EndpointOutcome(NamedTuple):
     wait_s: float | None = None
     retry_s: float = 0.0
     job_failed: bool = False
-    learned: Learned | None = None
+    learned: LearnedLimits | None = None
 
 
 def redact_address(result: RequestResult) -> RequestResult:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.endpoints.explanation import EndpointCondition
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 
 
 class EndpointRow(NamedTuple):
@@ -18,7 +18,7 @@ class EndpointRow(NamedTuple):
     def condition(self) -> EndpointCondition:
         """The fields of the row that decide whether the endpoint gets requests."""
         row = self.public
-        learned = Learned(row.learned_at_once, round(row.learned_per_s, 1)) if row.learned_at_once else None
+        learned = LearnedLimits(row.learned_at_once, round(row.learned_per_s, 1)) if row.learned_at_once else None
         return row.into(EndpointCondition, sealed=(self.private or row).sealed, learned=learned)
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
-from relay.endpoints.counts import Census, detect_outage
+from relay.endpoints.counts import EndpointCounts, detect_outage
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.traffic import LastDelivery, Traffic
 from relay.rules.diagnosis.backlog import BacklogCount, Outlook
@@ -26,7 +26,7 @@ class EndpointSummary:
     will drain, and is null if no job is waiting or the backlog has not been fully counted.
     """
 
-    counts: Census
+    counts: EndpointCounts
     last_5_min: Traffic | None
     last_hour: Traffic | None
     outage: str | None
@@ -36,11 +36,11 @@ class EndpointSummary:
 
 
 def counts_statement(cap: int) -> tuple[str, Parameters]:
-    """Returns the statement that counts endpoints and their jobs (a `Census`). Job counts are capped at `cap`."""
+    """Returns the statement that selects the `EndpointCounts`. Job counts are capped at `cap`."""
     return "endpoint_counts", {"limit": MAX_ENDPOINTS, "cap": cap}
 
 
-def merge_full_count(counts: Census, count: BacklogCount | None) -> Census:
+def merge_full_count(counts: EndpointCounts, count: BacklogCount | None) -> EndpointCounts:
     """Replaces capped job counts with the totals that a replica saved in outbox.backlog, unless those are lower."""
     if count is None:
         return counts
@@ -55,9 +55,9 @@ def merge_full_count(counts: Census, count: BacklogCount | None) -> Census:
 
 
 async def load_summary(database: Database, traffic: Mapping[tuple[str, int], Traffic]) -> EndpointSummary:
-    """Counts the endpoints and their jobs. `traffic` is the result of `relay.operator.status.traffic.recent`."""
+    """Counts the endpoints and their jobs. `traffic` is the result of `parse_recent_traffic`."""
     [row], errors = await database.transact(counts_statement(_JOB_COUNT_CAP), ("proxy_errors", {}))
-    counts, last_5_min = row.into(Census), traffic.get((ALL_ENDPOINTS, 5))
+    counts, last_5_min = row.into(EndpointCounts), traffic.get((ALL_ENDPOINTS, 5))
     delivered_per_h = 12 * last_5_min.attempts * last_5_min.success_ratio if last_5_min else 0.0
     proxy_down = (
         f"endpoints.proxy does not work on {pluralize(len(errors), 'replica')}: {errors[0].why}" if errors else None

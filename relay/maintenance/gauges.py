@@ -16,7 +16,7 @@ from relay.database.row import Row
 from relay.database.schema.migration import SchemaComparison, compare_migrations, known_migrations
 from relay.database.schema.problems import add_problems
 from relay.database.statements import as_jsonb
-from relay.endpoints.counts import Census
+from relay.endpoints.counts import EndpointCounts
 from relay.endpoints.summary import counts_statement, merge_full_count
 from relay.engine.fleet.fingerprints import FINGERPRINTS_STATEMENT, find_disagreements
 from relay.engine.vacuum import watermarks
@@ -249,7 +249,7 @@ class Sampler:
         job_gauges = await _job_gauges(
             transaction, scope, listing, count, max_jobs=max_jobs, running=_has_late_jobs(self.gauges)
         )
-        endpoint_counts = merge_full_count(endpoints.into(Census), count)
+        endpoint_counts = merge_full_count(endpoints.into(EndpointCounts), count)
         return [
             *job_gauges,
             *_timer_gauges(scope),
@@ -326,7 +326,7 @@ def _timer_gauges(scope: Row) -> list[Gauge]:
     ]
 
 
-def _endpoint_gauges(counts: Census) -> list[Gauge]:
+def _endpoint_gauges(counts: EndpointCounts) -> list[Gauge]:
     states = {"active": counts.healthy, "failing": counts.failing, "paused": counts.paused, "disabled": counts.disabled}
     capped = {"waiting": counts.waiting_more, "dead": counts.dead_more}
     return [

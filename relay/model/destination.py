@@ -220,7 +220,7 @@ class RequestTemplate:
 
 
 @dataclass(frozen=True, slots=True)
-class Learned:
+class LearnedLimits:
     """The adaptive limits for an overloaded receiver: concurrent requests (`at_once`) and requests per second."""
 
     at_once: int

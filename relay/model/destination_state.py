@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, fields
 from typing import Any, Literal, NamedTuple, Self
 
 from relay.model.claim import LimitKind
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 from relay.model.flow import LONG_HOLD_S
 
 BreakerStatus = Literal["closed", "half_open", "open", "held"]
@@ -46,7 +46,7 @@ class DestinationState:
     excused: bool = False
     #: Whether first attempts are still sent while the circuit breaker is open, in case only some jobs fail.
     sifts: bool = False
-    learned: Learned | None = None
+    learned: LearnedLimits | None = None
     #: Whether the destination is at a limit that adding replicas would not raise.
     limited: bool = False
     #: The limit that makes due jobs wait, unless that limit is `max_in_flight`.
@@ -65,7 +65,7 @@ class DestinationState:
         """Parses the stored JSON, which may come from an older or newer release."""
         values = {field.name: stored[field.name] for field in fields(cls) if stored.get(field.name) is not None}
         if "learned" in values:
-            values["learned"] = Learned(**values["learned"])
+            values["learned"] = LearnedLimits(**values["learned"])
         if "error" in values:
             values["error"] = PublishedError(*map(values["error"].get, _ERROR_KEYS))
         return cls(**values)

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
-from relay.model.timeline import Story
+from relay.model.timeline import DeliveryHistory
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class JobState:
     tenant: str | None = None
     missed_by: Sequence[DisabledEndpoint] = ()
     earlier_deliveries: Sequence[EarlierDelivery] = ()
-    story: Story = field(default_factory=Story)
+    story: DeliveryHistory = field(default_factory=DeliveryHistory)
     response: str | None = None
     response_base64: str | None = None
 

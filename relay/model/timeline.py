@@ -49,7 +49,7 @@ class Wait:
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class DeliveryHistory:
     """A job's timeline: its requests and its waits, each in chronological order.
 
     - `forgotten_requests`: an upper bound on the number of requests that are no longer stored.

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 from relay.model.multidb import SleepState
 from relay.telemetry.counters import Counters, Gauge
 
@@ -16,7 +16,7 @@ class SlotStats:
     used: int
     limit: int
     breaker_state: str
-    learned: Learned | None = None
+    learned: LearnedLimits | None = None
 
 
 @dataclass(frozen=True, slots=True)

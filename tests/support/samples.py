@@ -1,6 +1,6 @@
 """Sample values of the relay's types, for tests that depend on only a few of their fields."""
 
-from relay.endpoints.counts import Census
+from relay.endpoints.counts import EndpointCounts
 from relay.model.delivery import Job
 from relay.model.multidb import SleepState
 
@@ -37,7 +37,7 @@ JOB = Job(
     attempts=1,
     claims=1,
 )
-EMPTY_CENSUS = Census(
+NO_ENDPOINTS = EndpointCounts(
     total=0, failing=0, paused=0, disabled=0, more=False, failing_tenants=0, newly_failing_tenants=0,
     pending=0, blocked=0, waiting_more=False, dead=0, dead_more=False,
 )  # fmt: skip

@@ -12,7 +12,7 @@ from relay.endpoints.rows import EndpointRow, fetch_endpoint_rows
 from relay.endpoints.scope import TenantScope, is_endpoint_name, no_such_endpoint
 from relay.endpoints.validation import format_filter, validate_filter
 from relay.errors import InvalidFieldError, UnreadableCredentialsError
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 from relay.model.endpoints import Credentials, EndpointState
 from relay.text.json_text import read_json
 
@@ -65,7 +65,7 @@ class Endpoint:
     collects_until: datetime | None
     why: str
     sifts: bool
-    learned: Learned | None
+    learned: LearnedLimits | None
     retried_topics: list[str]
 
 

@@ -11,7 +11,7 @@ from relay.model.captures import ERROR_DESTINATION
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import is_endpoint
 from relay.model.job_state import DisabledEndpoint, Holder, JobState
-from relay.model.timeline import Story
+from relay.model.timeline import DeliveryHistory
 from relay.operator.timeline.wording import ended_resend_note, format_elapsed
 from relay.rules.diagnosis.destination_condition import WAITS_FOR_VISIT, Condition, describe_blocker
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
@@ -78,18 +78,18 @@ def _describe_status(job: JobState, max_attempts: int | None, condition: Conditi
     return _describe_waiting(job, max_attempts, condition, replicas)
 
 
-def _delay_clause(story: Story) -> str:
+def _delay_clause(history: DeliveryHistory) -> str:
     """Returns a clause on why a delivery was late or, for a resent job, when it was first delivered. May be empty."""
-    deliveries = [request for request in story.requests if request.outcome == "delivered"]
+    deliveries = [request for request in history.requests if request.outcome == "delivered"]
     if len(deliveries) > 1:
         return f"; first delivered at {format_time(deliveries[0].ended_at)}"
-    longest = max(story.waits, key=lambda wait: wait.duration_s, default=None)
-    if longest is None or story.took_s is None:
+    longest = max(history.waits, key=lambda wait: wait.duration_s, default=None)
+    if longest is None or history.took_s is None:
         return ""
     if longest.reason == "unknown":
-        return f"; delivery took {format_elapsed(story.took_s)}, and the main cause of the delay was not recorded"
-    cause = "main delay" if len(story.waits) > 1 else "delay"
-    return f"; delivery took {format_elapsed(story.took_s)}; {cause}: {longest.text}"
+        return f"; delivery took {format_elapsed(history.took_s)}, and the main cause of the delay was not recorded"
+    cause = "main delay" if len(history.waits) > 1 else "delay"
+    return f"; delivery took {format_elapsed(history.took_s)}; {cause}: {longest.text}"
 
 
 def _expired_leases_clause(job: JobState) -> str:
@@ -105,8 +105,8 @@ def _expired_leases_clause(job: JobState) -> str:
     return f"; {pluralize(sum(expired), 'lease')} expired without a recorded outcome{advice}"
 
 
-def _resend_clause(story: Story) -> str:
-    note = ended_resend_note(story)
+def _resend_clause(history: DeliveryHistory) -> str:
+    note = ended_resend_note(history)
     return f"; {note}" if note else ""
 
 

@@ -9,7 +9,7 @@ from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.endpoints import is_endpoint
 from relay.model.job_state import JobState
-from relay.model.timeline import SentRequest, Story
+from relay.model.timeline import DeliveryHistory, SentRequest
 from relay.operator.timeline.record import JobOperation, JobRecord, JobTimeline, Pause, StoredRequest
 from relay.operator.timeline.requests import count_pruned_requests, number_requests
 from relay.operator.timeline.waits import MIN_WAIT_S, Span, compute_waits, current_blocker, lane_spans
@@ -118,12 +118,12 @@ def _build_timelines(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pa
     timelines, lanes = dict[int, JobTimeline](), defaultdict[tuple[str, str] | None, list[Span]](list)
     for job in sorted(jobs, key=lambda job: job.id):
         if any(operation.verb == "erase" for operation in job.operations):
-            timelines[job.id] = JobTimeline(job, Story())  # erasing a job also deletes its requests
+            timelines[job.id] = JobTimeline(job, DeliveryHistory())  # erasing a job also deletes its requests
             continue
         requests = number_requests(job)
         is_later = job.status == "pending" and job.run_at > job.now
         earlier, paused = lanes[job.lane], pauses.get(job.destination or "", ())
-        story = Story(
+        history = DeliveryHistory(
             requests=requests,
             waits=compute_waits(job, requests, earlier, paused),
             forgotten_requests=count_pruned_requests(job, requests),
@@ -132,7 +132,7 @@ def _build_timelines(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pa
             planned_at=job.planned_at,
             held_by=current_blocker(earlier, paused) if job.status in {"pending", "blocked"} else None,
         )
-        timelines[job.id] = JobTimeline(job, story)
+        timelines[job.id] = JobTimeline(job, history)
         if job.lane:
             lanes[job.lane] += lane_spans(job, requests)
     return timelines

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import EndpointLabel
-from relay.model.timeline import Story, Wait
+from relay.model.timeline import DeliveryHistory, Wait
 
 
 class StoredRequest(NamedTuple):
@@ -81,10 +81,10 @@ class JobRecord:
 
 
 class JobTimeline(NamedTuple):
-    """A job and its `Story`: the history of its requests and waits."""
+    """A job and its history of requests and waits."""
 
     job: JobRecord
-    story: Story
+    story: DeliveryHistory
 
     @property
     def delays(self) -> list[Wait]:

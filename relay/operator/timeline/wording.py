@@ -6,7 +6,7 @@ from http import HTTPStatus
 from itertools import pairwise
 from typing import Protocol
 
-from relay.model.timeline import SentRequest, Story
+from relay.model.timeline import DeliveryHistory, SentRequest
 from relay.text.counts import pluralize
 from relay.text.times import format_duration
 
@@ -36,17 +36,17 @@ def delivery_latency_s(job: _JobTimes) -> float | None:
     return max(0.0, (job.finished_at - job.created_at).total_seconds())
 
 
-def first_delivery_latency_s(job: _JobTimes, story: Story) -> float | None:
+def first_delivery_latency_s(job: _JobTimes, history: DeliveryHistory) -> float | None:
     """Returns the time from the INSERT of a delivered job to its first recorded delivery."""
-    first = next((request for request in story.requests if request.outcome == "delivered"), None)
+    first = next((request for request in history.requests if request.outcome == "delivered"), None)
     if job.status != "done" or first is None:
         return None
     return max(0.0, (first.ended_at - job.created_at).total_seconds())
 
 
-def ended_resend_note(story: Story) -> str | None:
+def ended_resend_note(history: DeliveryHistory) -> str | None:
     """For a delivered job, returns a note if a later resend failed and was then refused or stopped."""
-    last = story.requests[-1] if story.requests else None
+    last = history.requests[-1] if history.requests else None
     if last is None or last.outcome != "failed":
         return None
     return "a resend was refused with HTTP 409" if last.status == HTTPStatus.CONFLICT else "a failed resend was stopped"
@@ -74,9 +74,9 @@ def attempts_left(used: int, limit: int) -> str:
     return f"{max(1, limit - used)} of {limit}"
 
 
-def restart_note(story: Story) -> str | None:
+def restart_note(history: DeliveryHistory) -> str | None:
     """Explains why attempt numbers repeat in a job's history, if they do."""
-    if all(later.attempt >= earlier.attempt + earlier.used_attempt for earlier, later in pairwise(story.requests)):
+    if all(later.attempt >= earlier.attempt + earlier.used_attempt for earlier, later in pairwise(history.requests)):
         return None
     return "attempt numbers restart at 1 after a replay, redrive or reset"
 
@@ -105,8 +105,8 @@ def describe_outcome(request: SentRequest) -> str:
     return "is in progress" if request.outcome == "running" else f"failed: {request.error}"
 
 
-def pruned_note(story: Story) -> str | None:
+def pruned_note(history: DeliveryHistory) -> str | None:
     """Returns a note that some of the job's requests are no longer stored, or None if none are missing."""
-    if not (number := story.forgotten_requests):
+    if not (number := history.forgotten_requests):
         return None
     return f"up to {pluralize(number, 'other request')} {'is' if number == 1 else 'are'} no longer stored"

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from relay.model.claim import LimitKind
-from relay.model.destination import Learned
+from relay.model.destination import LearnedLimits
 from relay.model.destination_state import BREAKER_STATUSES, NORMAL, BreakerStatus, DestinationState
 from relay.text.counts import pluralize
 from relay.text.times import format_duration
@@ -59,7 +59,7 @@ class Condition:
     limit: LimitKind | None = None
     asleep: bool = False
     sifts: bool = False
-    learned: Learned | None = None
+    learned: LearnedLimits | None = None
     excused: bool = False
 
 
@@ -73,7 +73,7 @@ def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s
     affected = [state for state in states if state.breaker == worst != "closed"]
     newest = max((state.error for state in states if state.error), key=lambda error: error.at_epoch_s, default=None)
     limits = [state.learned for state in states if state.learned]
-    learned = Learned(sum(limit.at_once for limit in limits), round(sum(limit.per_s for limit in limits), 1))
+    learned = LearnedLimits(sum(limit.at_once for limit in limits), round(sum(limit.per_s for limit in limits), 1))
     return Condition(
         replicas,
         worst,
@@ -87,7 +87,7 @@ def summarize(replicas: int, published: Sequence[Mapping[str, Any]], now_epoch_s
     )
 
 
-def format_learned_limit(learned: Learned) -> str:
+def format_learned_limit(learned: LearnedLimits) -> str:
     """Formats adaptive limits, for example as `at most 8 requests at a time and 80 per second`."""
     rate = f"{learned.per_s:,.0f}" if learned.per_s >= 10 else f"{learned.per_s:.2g}"
     return f"at most {pluralize(learned.at_once, 'request')} at a time and {rate} per second"

@@ -27,6 +27,8 @@ _REF_TEMPLATE = "#/components/schemas/{model}"
 # Response keys whose enums may gain values in later releases. Their schemas must allow any value, so that validating
 # clients keep working.
 _OPEN_ENUM_KEYS = frozenset({"code", "kind"})
+# Schema names that differ from their class names. They are public: generated clients name their types after them.
+_RELEASED_SCHEMA_NAMES = {"DeliveryHistory": "Story", "EndpointCounts": "Census", "LearnedLimits": "Learned"}
 _DESCRIPTION = (
     "Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a "
     'count of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all '
@@ -217,6 +219,10 @@ class _SchemaGenerator(GenerateJsonSchema):
             "required": list(properties),
             "properties": properties,
         }
+
+    def normalize_name(self, name: str) -> str:
+        """Returns the component schema name for a class name."""
+        return super().normalize_name(_RELEASED_SCHEMA_NAMES.get(name, name))
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         """Stops pydantic from generating a title for each field."""

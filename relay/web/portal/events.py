@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from relay.database.connection.pool import Database
 from relay.errors import NotFoundError
-from relay.model.timeline import Story
+from relay.model.timeline import DeliveryHistory
 from relay.operator.endpoints import catalog, history, resending, retrying, viewing, waiting
 from relay.operator.endpoints.resend_position import load_position
 from relay.operator.timeline.loader import load_records
@@ -21,13 +21,13 @@ _FILTERS = ("endpoint", "topic", "entity", "key", "since", "until", "status")
 _PAGE_SIZE = 25
 
 
-async def _load_request_timeline(database: Database, job_id: int) -> Story:
+async def _load_request_timeline(database: Database, job_id: int) -> DeliveryHistory:
     """Returns a job's timeline without its waiting periods, which would expose operator notes and other jobs' ids."""
     records = await load_records(database, [job_id])
     if not records:
-        return Story()
+        return DeliveryHistory()
     requests = number_requests(records[0])
-    return Story(requests=requests, forgotten_requests=count_pruned_requests(records[0], requests))
+    return DeliveryHistory(requests=requests, forgotten_requests=count_pruned_requests(records[0], requests))
 
 
 class EventPages(Pages):

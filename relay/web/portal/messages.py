@@ -14,7 +14,7 @@ from relay.model.error_codes import (
     parse_invalid_field,
 )
 from relay.model.job_state import EarlierDelivery
-from relay.model.timeline import SentRequest, Story
+from relay.model.timeline import DeliveryHistory, SentRequest
 from relay.operator.endpoints.history import EndpointAttempt, EndpointJob, EndpointJobDetails
 from relay.operator.endpoints.outcomes import RecentOutcomes
 from relay.operator.endpoints.viewing import Endpoint
@@ -111,14 +111,16 @@ def attempts_left(job: EndpointJob) -> str:
     return timeline_wording.attempts_left(job.attempts, job.max_attempts)
 
 
-def find_request(story: Story, ended_at: datetime, attempt_number: int) -> SentRequest | None:
+def find_request(history: DeliveryHistory, ended_at: datetime, attempt_number: int) -> SentRequest | None:
     """Finds an attempt's request in the timeline. Returns None if it was pruned while the page was loading."""
-    return next((sent for sent in story.requests if (sent.ended_at, sent.attempt) == (ended_at, attempt_number)), None)
+    return next(
+        (sent for sent in history.requests if (sent.ended_at, sent.attempt) == (ended_at, attempt_number)), None
+    )
 
 
-def pruned_note(story: Story) -> str:
+def pruned_note(history: DeliveryHistory) -> str:
     """Returns a note that some of the event's requests have been pruned, or "" if none were."""
-    return (timeline_wording.pruned_note(story) or "").capitalize()
+    return (timeline_wording.pruned_note(history) or "").capitalize()
 
 
 def delivery_history(details: EndpointJobDetails) -> list[EndpointAttempt | EarlierDelivery]:

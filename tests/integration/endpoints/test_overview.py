@@ -8,7 +8,7 @@ import re
 import pytest
 
 from relay.database.clock import DatabaseClock
-from relay.endpoints.counts import Census, format_summary
+from relay.endpoints.counts import EndpointCounts, format_summary
 from relay.endpoints.scope import TenantScope
 from relay.maintenance.gauges import Sampler
 from relay.operator.status.snapshot import load_status
@@ -135,7 +135,7 @@ async def test_endpoint_counts_are_capped_and_exclude_a_destination_whose_name_s
     [whole], [cut] = await acme.database.transact(
         ("endpoint_counts", {"limit": 4, "cap": 4}), ("endpoint_counts", {"limit": 2, "cap": 2})
     )
-    assert format_summary(whole.into(Census)) == SUMMARY_LINE
+    assert format_summary(whole.into(EndpointCounts)) == SUMMARY_LINE
     assert (cut.total, cut.more, cut.pending, cut.waiting_more) == (2, True, 2, True)
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from relay.endpoints.explanation import EndpointCondition
 from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
-from relay.model.timeline import SentRequest, Story
+from relay.model.timeline import DeliveryHistory, SentRequest
 from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
 from relay.rules.diagnosis.destination_condition import Condition
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
@@ -159,7 +159,7 @@ def test_delivered_job_shows_its_delivery_time() -> None:
 
 
 def test_job_awaiting_a_replay_does_not_report_a_failure_from_before_its_delivery() -> None:
-    story = Story([SentRequest(2, "delivered", AT, AT, 2, used_attempt=True)])
+    story = DeliveryHistory([SentRequest(2, "delivered", AT, AT, 2, used_attempt=True)])
     assert explain(due_in_s=5.0, failures=(FAILURE,), story=story) == "scheduled for 2026-01-02 03:04:05Z, in 5 s"
 
 

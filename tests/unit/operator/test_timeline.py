@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from relay.model.timeline import Story
+from relay.model.timeline import DeliveryHistory
 from relay.operator.timeline import summary, wording
 from relay.operator.timeline.record import JobOperation, JobRecord, JobTimeline, Pause, StoredRequest
 from relay.operator.timeline.requests import count_pruned_requests, number_requests
@@ -142,7 +142,9 @@ def test_time_axis_keeps_a_20_ms_interval_visible_next_to_a_two_day_interval():
 
 def totals(job, pauses=()):
     requests = number_requests(job)
-    return summary.format_totals([JobTimeline(job, Story(requests, compute_waits(job, requests, [], pauses)))])
+    return summary.format_totals(
+        [JobTimeline(job, DeliveryHistory(requests, compute_waits(job, requests, [], pauses)))]
+    )
 
 
 def redriven(**detail):

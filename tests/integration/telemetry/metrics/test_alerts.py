@@ -36,7 +36,7 @@ from tests.support.installation import Installation
 from tests.support.markdown import inline_code, table
 from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver, status
-from tests.support.samples import EMPTY_CENSUS
+from tests.support.samples import NO_ENDPOINTS
 from tests.support.telemetry.scrape import ReplicaClient
 
 pytestmark = pytest.mark.needs("promtool")
@@ -191,7 +191,7 @@ async def test_endpoints_failing_alert_fires_only_if_many_tenants_fail_together(
     )
     # `relay status`, `relay check` and the overview page use detect_outage(), which must agree with the alert.
     counts = replace(
-        EMPTY_CENSUS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
+        NO_ENDPOINTS, total=active + failing, failing=failing, failing_tenants=tenants, newly_failing_tenants=newly
     )
     assert (detect_outage(counts, 60 * delivered_per_min) is not None) == fires
 
