@@ -51,7 +51,7 @@ _KNOWN_KEYS = {*Settings.model_fields, *(key for section in Section.__subclasses
 
 
 def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> Settings:
-    """Return the settings in the file at `path`, overridden by `environ` (default: the process's environment).
+    """Returns the settings in the file at `path`, overridden by `environ` (default: the process's environment).
 
     Without `path`, the file is RELAY_CONFIG, or `relay.yaml` if it exists. Raises ConfigError with one line per
     problem. Destination secrets are read here, but an unreadable secret is reported only by
@@ -75,7 +75,7 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
 
 
 def refresh_secrets(settings: Settings, destinations: Iterable[Destination]) -> tuple[Destination, ...]:
-    """Return `destinations` with their secrets reread, without rereading the configuration file.
+    """Returns `destinations` with their secrets reread, without rereading the configuration file.
 
     A destination is returned unchanged if one of its secrets is unusable. Raises ConfigError if a database secret
     cannot be read.

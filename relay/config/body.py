@@ -27,7 +27,7 @@ class ConfiguredBody:
 
 
 def read_body(template: object) -> ConfiguredBody:
-    """Parse the value of a `body` setting. Raises ValueError if the template is invalid."""
+    """Parses the value of a `body` setting. Raises ValueError if the template is invalid."""
     if template is None:
         raise ValueError("is empty; write the body, remove the key to send the payload, or set send_body to false")
     secrets: list[tuple[KeyPath, Secret]] = []

@@ -27,7 +27,7 @@ class Configuration:
 
 
 def digest_files(files: Iterable[str]) -> bytes:
-    """Return a single digest of the names and contents of `files`. Modification times are ignored."""
+    """Returns a single digest of the names and contents of `files`. Modification times are ignored."""
     return hashlib.sha256(b"".join(file.encode() + file_digest(file) for file in sorted(files))).digest()
 
 
@@ -46,7 +46,7 @@ def is_current(configuration: Configuration) -> bool:
 
 
 def changed_keys(old: Configuration, new: Configuration) -> list[str]:
-    """Return the paths of all keys whose values differ, without the values.
+    """Returns the paths of all keys whose values differ, without the values.
 
     An added or removed destination is reported as a single path. An inherited key is reported once, under `defaults`.
     """
@@ -62,14 +62,14 @@ def changed_keys(old: Configuration, new: Configuration) -> list[str]:
 
 
 def keys_needing_restart(running: Settings, wanted: Settings) -> list[str]:
-    """Return the paths of the changed keys that take effect only after a restart."""
+    """Returns the paths of the changed keys that take effect only after a restart."""
     old, new = (Configuration(settings, ()) for settings in (running, wanted))
     changed = [path for path in changed_keys(old, new) if path.split(".", 1)[0] in RESTART_SECTIONS]
     return [path for path in changed if not _is_reread_on_connect(path, running, wanted)]
 
 
 def merge_reloadable(wanted: Settings, running: Settings) -> Settings:
-    """Return the reloaded settings `wanted`, but keep the `running` values of the sections that need a restart.
+    """Returns the reloaded settings `wanted`, but keep the `running` values of the sections that need a restart.
 
     Raises ConfigError if the combination is invalid.
     """

@@ -18,7 +18,7 @@ from relay.rules.requests.signing import signing_key
 
 
 def resolve(name: str, settings: DestinationSettings, path: KeyPath, problems: list[KeyProblem]) -> dict[str, Any]:
-    """Return the credentials as keyword arguments for `model.Destination`. Appends any errors to `problems`."""
+    """Returns the credentials as keyword arguments for `model.Destination`. Appends any errors to `problems`."""
     return _CredentialReader(problems).destination(name, settings, path)
 
 
@@ -47,7 +47,7 @@ class _CredentialReader:
         return resolved
 
     def _text(self, value: str | Secret, path: KeyPath) -> str:
-        """Return the text of a string or secret. For an unreadable secret, record a problem and return ""."""
+        """Returns the text of a string or secret. For an unreadable secret, records a problem and returns ""."""
         try:
             return value.text() if isinstance(value, Secret) else value
         except ValueError as error:
@@ -119,7 +119,7 @@ class _CredentialReader:
 
 
 def _cloud_identity(auth: Auth, url: str) -> model.Identity | None:
-    """Return the cloud identity configured in `auth`, if any. `url` is empty if it is an unreadable secret."""
+    """Returns the cloud identity configured in `auth`, if any. `url` is empty if it is an unreadable secret."""
     if auth.aws is not None:
         return model.AwsIdentity(**auth.aws.model_dump())
     if auth.google is not None:

@@ -28,7 +28,7 @@ LEASE_MARGIN_S = 5
 
 
 def find_conflicts(settings: "Settings") -> Iterator[KeyProblem]:
-    """Yield a problem for each violation of a rule that involves several settings."""
+    """Yields a problem for each violation of a rule that involves several settings."""
     replica = settings.replica
     for key, dsn in (("dsn", settings.database.dsn), ("listen_dsn", settings.database.listen_dsn)):
         if settings.database.password and dsn and contains_secret(dsn.get_secret_value()):
@@ -154,7 +154,7 @@ def _check_body(request: Request, path: KeyPath, settings: "Settings") -> Iterat
 
 
 def _check_ping(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that a test delivery (`relay ping`) cannot delete or overwrite real data at the receiver."""
+    """Checks that a test delivery (`relay ping`) cannot delete or overwrite real data at the receiver."""
     if (ping := destination.requests.get(PING_TOPIC)) is None:
         return
     if ping.method == "DELETE":
@@ -241,7 +241,7 @@ def _defaults_and_destinations(settings: "Settings") -> Iterator[tuple[KeyPath, 
 
 
 def _check_inheritable_keys(section: Defaults, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check the keys that `defaults` and destinations have in common."""
+    """Checks the keys that `defaults` and destinations have in common."""
     yield from _check_retry(section.retry, (*path, "retry"))
     for key in ("success_statuses", "rate_limit_statuses"):
         if overlap := getattr(section, key) & section.permanent_statuses:
@@ -256,7 +256,7 @@ def _check_inheritable_keys(section: Defaults, path: KeyPath) -> Iterator[KeyPro
 
 
 def _check_destination_keys(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check the keys that only destinations have."""
+    """Checks the keys that only destinations have."""
     yield from _check_url_allowed(destination, secret_text(destination.url), path, (*path, "url"))
     if destination.auth is not None:
         methods = [name for name, method in destination.auth if method is not None]
@@ -290,7 +290,7 @@ def _check_destination_keys(destination: DestinationSettings, path: KeyPath) -> 
 
 
 def _check_success_when(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that `success_when` lists only statuses that can count as delivered. It never applies to other statuses."""
+    """Checks that `success_when` lists only statuses that can count as delivered. It never applies to any other."""
     checks = [
         ((*path, "requests", *key), request.success_when, request.also_delivered)
         for key, request in destination.all_requests().items()
@@ -312,7 +312,7 @@ def _check_success_when(destination: DestinationSettings, path: KeyPath) -> Iter
 
 
 def _check_url_allowed(destination: DestinationSettings, url: str, path: KeyPath, key: KeyPath) -> Iterator[KeyProblem]:
-    """Check the `url` at `key` against `insecure_http` and `egress`. `url` is empty if it is an unreadable secret."""
+    """Checks the `url` at `key` against `insecure_http` and `egress`. `url` is empty if it is an unreadable secret."""
     if not url:
         return
     name = host(url)
@@ -324,7 +324,7 @@ def _check_url_allowed(destination: DestinationSettings, url: str, path: KeyPath
 
 
 def _check_headers(destination: DestinationSettings, path: KeyPath) -> Iterator[KeyProblem]:
-    """Check that no header is set twice, and that every signed timestamp is also sent to the receiver."""
+    """Checks that no header is set twice, and that every signed timestamp is also sent to the receiver."""
     headers: list[tuple[str, KeyPath]] = [(name, (*path, "headers", name)) for name in destination.headers]
     if destination.auth is not None:
         added = ("Authorization", *(SIGNATURE_HEADERS if destination.auth.aws is not None else ()))

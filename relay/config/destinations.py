@@ -404,7 +404,7 @@ class DestinationSettings(Defaults):
     """Allow http:// URLs for non-loopback hosts. Payloads are sent unencrypted."""
 
     def all_requests(self) -> dict[tuple[str, ...], Request]:
-        """Return every `requests` entry and `otherwise` request, keyed by its path under `requests`."""
+        """Returns every `requests` entry and `otherwise` request, keyed by its path under `requests`."""
         requests: dict[tuple[str, ...], Request] = {}
         for topic, entry in self.requests.items():
             requests[topic,] = entry

@@ -53,7 +53,7 @@ _GENERIC_ERROR = (
 
 
 def dsn_error(text: str) -> str | None:
-    """Return an error message if libpq would reject or misparse the connection string, and otherwise None.
+    """Returns an error message if libpq would reject or misparse the connection string, and otherwise None.
 
     libpq's own messages are never shown, because they may quote part of the password.
     """
@@ -76,7 +76,7 @@ def dsn_error(text: str) -> str | None:
 
 
 def dsn_warnings(text: str) -> Iterator[str]:
-    """Yield a warning for each part of a valid connection string that libpq and SQLAlchemy interpret differently."""
+    """Yields a warning for each part of a valid connection string that libpq and SQLAlchemy interpret differently."""
     query = _query(text)
     if sum(parameter.startswith("host=") for parameter in query.split("&")) > 1:
         yield f"repeats the host parameter, but libpq uses only the last value; {_MULTI_HOST_ADVICE}"
@@ -85,7 +85,7 @@ def dsn_warnings(text: str) -> Iterator[str]:
 
 
 def client_parameters(text: str) -> list[str]:
-    """Return the client parameters that `normalize_dsn` removes from a URI, as `name=value` pairs."""
+    """Returns the client parameters that `normalize_dsn` removes from a URI, as `name=value` pairs."""
     return [parameter for parameter in _query(text).split("&") if is_client_parameter(parameter)]
 
 
@@ -97,14 +97,14 @@ def has_no_verify_mode(text: str) -> bool:
 
 
 def _query(text: str) -> str:
-    """Return the query string of a URI, or "" if `text` is not a URI."""
+    """Returns the query string of a URI, or "" if `text` is not a URI."""
     text = _strip_driver(text)
     uri = _URI_PARTS.match(text)
     return text[uri.end() + 1 :] if uri else ""
 
 
 def _parse_error(text: str) -> str:
-    """Return an error message, with a suggested fix, for a connection string that libpq rejects."""
+    """Returns an error message, with a suggested fix, for a connection string that libpq rejects."""
     if _ANY_SCHEME.match(text) and not _URI.match(text):
         return "a URL must begin with postgresql://, without quotes, spaces or a prefix such as jdbc:"
     if _DOTNET.match(text):
@@ -138,7 +138,7 @@ def _unknown_parameter_error(name: str) -> str:
 
 
 def normalize_dsn(text: str) -> str:
-    """Convert an application's URL for libpq: remove a driver name and client parameters, and translate sslmode."""
+    """Converts an application's URL for libpq: remove a driver name and client parameters, and translate sslmode."""
     text = _strip_driver(text)
     translated = {_NO_VERIFY: "sslmode=require"} if has_no_verify_mode(text) else {}
     if not translated and not client_parameters(text):
@@ -152,12 +152,12 @@ def normalize_dsn(text: str) -> str:
 
 
 def _strip_driver(text: str) -> str:
-    """Remove a SQLAlchemy driver from the scheme: postgresql+psycopg:// becomes postgresql://."""
+    """Removes a SQLAlchemy driver from the scheme: postgresql+psycopg:// becomes postgresql://."""
     return _DRIVER.sub(r"\1", text)
 
 
 def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str], key: str) -> str:
-    """Return the connection string with `password` added, after rereading any secret files.
+    """Returns the connection string with `password` added, after rereading any secret files.
 
     The parameters in `address` override those in `dsn`. If `address` changes the user, the password is omitted. Raises
     ConfigError if a secret is unreadable or the connection string is invalid. `key` is the setting to name in the
@@ -184,7 +184,7 @@ def current_dsn(dsn: Secret, password: Secret | None, address: Mapping[str, str]
 
 
 def dsn_address(dsn: Secret) -> list[str | None]:
-    """Return the connection parameters that identify the server and the database."""
+    """Returns the connection parameters that identify the server and the database."""
     parts = parse_dsn(dsn.get_secret_value()) or {}
     return [parts.get(key) for key in ("host", "hostaddr", "port", "dbname", "service")]
 
@@ -207,7 +207,7 @@ def has_password(text: str) -> bool:
 
 @functools.lru_cache(maxsize=64)  # thousands of listed databases share one connection string
 def parse_dsn(text: str) -> Mapping[str, Any] | None:
-    """Return the connection parameters as parsed by libpq, or None if the connection string is invalid."""
+    """Returns the connection parameters as parsed by libpq, or None if the connection string is invalid."""
     try:
         return None if "\0" in text else conninfo_to_dict(normalize_dsn(text))
     except psycopg.ProgrammingError:
@@ -215,7 +215,7 @@ def parse_dsn(text: str) -> Mapping[str, Any] | None:
 
 
 def _unknown_parameter(text: str) -> str | None:
-    """Return the name of the first parameter that libpq rejects, or None if the name might be part of a password."""
+    """Returns the name of the first parameter that libpq rejects, or None if the name might be part of a password."""
     try:
         conninfo_to_dict(text)
     except psycopg.ProgrammingError as error:

@@ -52,7 +52,7 @@ class Environment(EnvSettingsSource):
         self._environ = environ
 
     def decode_complex_value(self, field_name: str, field: FieldInfo, value: Any) -> Any:
-        """Decode a JSON value. Invalid or too deeply nested JSON is returned as is, for the field to reject."""
+        """Decodes a JSON value. Invalid or too deeply nested JSON is returned as is, for the field to reject."""
         try:
             decoded = super().decode_complex_value(field_name, field, value)
         except (ValueError, RecursionError):
@@ -60,7 +60,7 @@ class Environment(EnvSettingsSource):
         return decoded if is_within_depth(decoded, MAX_DEPTH) else value
 
     def override(self, content: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the file's `content` with the overrides applied. A variable replaces a key's entire value."""
+        """Returns the file's `content` with the overrides applied. A variable replaces a key's entire value."""
         raw = dict(content)
         for section, values in self().items():
             file_values = raw.get(section) or {}
@@ -73,14 +73,14 @@ class Environment(EnvSettingsSource):
         return raw
 
     def problems(self) -> Iterator[KeyProblem]:
-        """Yield a problem for each variable that is not UTF-8. Secrets are skipped: `from_variable` checks them."""
+        """Yields a problem for each variable that is not UTF-8. Secrets are skipped: `from_variable` checks them."""
         for path, name in self.overrides.items():
             if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
 
 
 def apply_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
-    """Return `environ` with each Helm chart alias copied to its RELAY_* variable, unless that variable is set."""
+    """Returns `environ` with each Helm chart alias copied to its RELAY_* variable, unless that variable is set."""
     return {**{name: environ[alias] for alias, name in _CHART_VARIABLES.items() if alias in environ}, **environ}
 
 
@@ -91,7 +91,7 @@ def is_within_depth(value: object, levels: int) -> bool:
 
 
 def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
-    """Map the name of each supported variable to the path of the key that it sets. Destinations have no variables."""
+    """Maps the name of each supported variable to the path of the key that it sets. Destinations have no variables."""
     return {
         f"{PREFIX}{section}_{key}".upper(): (section, key)
         for section, field in tree.model_fields.items()
@@ -101,7 +101,7 @@ def setting_variables(tree: type[BaseModel]) -> dict[str, KeyPath]:
 
 
 def unknown_variable_errors(environ: Mapping[str, str], names: set[str], tree: type[BaseModel]) -> Iterator[str]:
-    """Yield an error message for each RELAY_* variable that is not in `names`."""
+    """Yields an error message for each RELAY_* variable that is not in `names`."""
     for name, value in sorted(environ.items()):
         if not name.startswith(PREFIX) or name in names or _is_service_link(name, value):
             continue

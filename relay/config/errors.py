@@ -100,13 +100,13 @@ class ConfigOrigin:
     warnings: tuple[str, ...] = ()
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
-        """Return a ConfigError with one line per problem. A problem that several destinations inherit appears once."""
+        """Returns a ConfigError with one line per problem. A problem that several destinations inherit appears once."""
         lines = list(dict.fromkeys(map(self.format_problem, problems)))
         more = [f"and {pluralize(len(lines) - _MAX_PROBLEMS, 'more problem')}"] if len(lines) > _MAX_PROBLEMS else []
         return ConfigError("\n".join([*lines[:_MAX_PROBLEMS], *more]))
 
     def format_problem(self, problem: KeyProblem) -> str:
-        """Format a problem as `location: key: message`."""
+        """Formats a problem as `location: key: message`."""
         path = self.defining_path(problem.path)
         text = problem.text.replace("{other}", format_key_path(self.defining_path(problem.other)))
         line = f"{self._location(path)}: {format_key_path(path)}: {text}" if path else f"{self._location(path)}: {text}"
@@ -114,7 +114,7 @@ class ConfigOrigin:
         return printable(line)
 
     def defining_path(self, path: KeyPath) -> KeyPath:
-        """Return the path at which a key is defined, which is under `defaults` if a destination inherits the key."""
+        """Returns the path at which a key is defined, which is under `defaults` if a destination inherits the key."""
         is_explicit = path in self.lines or path[2:3] in NON_INHERITED_KEYS
         return ("defaults", *path[2:]) if path[:1] == ("destinations",) and len(path) > 2 and not is_explicit else path
 
@@ -151,19 +151,19 @@ def is_in_schema(path: KeyPath) -> bool:
 
 
 def path_in_request(path: KeyPath) -> KeyPath:
-    """Return a key's path relative to its `requests` entry or `otherwise` request. It is empty for other keys."""
+    """Returns a key's path relative to its `requests` entry or `otherwise` request. It is empty for other keys."""
     if path[:3:2] != ("destinations", "requests"):
         return ()
     return path[5:] if path[4:5] == ("otherwise",) else path[4:]
 
 
 def format_key_path(path: KeyPath) -> str:
-    """Return a key path as text, such as `destinations.billing.secrets[0]`."""
+    """Returns a key path as text, such as `destinations.billing.secrets[0]`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
 
 
 def validation_problems(error: ValidationError, tree: type[BaseModel]) -> Iterator[KeyProblem]:
-    """Yield a problem for each error that pydantic found while it validated `tree`."""
+    """Yields a problem for each error that pydantic found while it validated `tree`."""
     errors = error.errors(include_url=False)
     unknown = {details["loc"] for details in errors if details["type"] == "extra_forbidden"}
     for details in errors:

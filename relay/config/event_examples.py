@@ -60,7 +60,7 @@ class ExampleEvent(NamedTuple):
 
 
 def example_events(topic: str) -> Iterator[ExampleEvent]:
-    """Yield the example events of a topic, in the format that the SQL function outbox.write_event produces."""
+    """Yields the example events of a topic, in the format that the SQL function outbox.write_event produces."""
     for destination, data in _EXAMPLES[topic]:
         payload = {"type": topic, "version": 1, "timestamp": _TIME, "destination": destination, "data": data}
         subject = str(data["subject"]) if "subject" in data else None

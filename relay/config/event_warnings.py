@@ -61,7 +61,7 @@ class _RequiredField(NamedTuple):
 
 
 def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[str]:
-    """Yield a warning for each required field that may be missing from a relay event sent to this destination."""
+    """Yields a warning for each required field that may be missing from a relay event sent to this destination."""
     templates = resolve_requests(settings)
     if not templates:
         return
@@ -83,7 +83,7 @@ def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[s
 
 
 def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
-    """Yield a warning for each payload field that the ping request requires but a test delivery lacks.
+    """Yields a warning for each payload field that the ping request requires but a test delivery lacks.
 
     A required entity key or tenant needs no warning, because `cross_checks` rejects it.
     """
@@ -99,7 +99,7 @@ def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
 def _missing_fields(
     entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> dict[_RequiredField, bool]:
-    """Return the required fields that events can lack. The value is True if all events lack the field, else False."""
+    """Returns the required fields that events can lack. The value is True if all events lack the field, else False."""
     missing = {}
     for field, condition in _fields_with_conditions(entry, examples, conditions):
         lacking = [example for example in examples if field.is_missing_from(example)]
@@ -114,7 +114,7 @@ def _missing_fields(
 def _fields_with_conditions(
     entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> Iterator[tuple[_RequiredField, Predicate]]:
-    """Yield each required field of an entry, with the condition under which an event needs the field."""
+    """Yields each required field of an entry, with the condition under which an event needs the field."""
     branches = [conditions]
     if entry.when:
         when = entry.when.predicate

@@ -11,7 +11,7 @@ from relay.rules.matching.filter_syntax import FilterError, parse_filter
 
 
 def read_filter(source: str, text: str, warn: Callable[[str], None]) -> Filter:
-    """Parse a filter from YAML or JSON. Raises ConfigError, whose message includes `source` and the line number."""
+    """Parses a filter from YAML or JSON. Raises ConfigError, whose message includes `source` and the line number."""
     if not is_utf8(text):
         raise ConfigError(f"{source}: not UTF-8 text")
     content, origin = yaml_file.parse_mapping(source, text, (), is_filter=True)

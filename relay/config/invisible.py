@@ -18,7 +18,7 @@ _UNICODE_LINE_BREAKS = "\x85\u2028\u2029"
 
 
 def find_invisible_characters(text: str) -> Iterator[tuple[int, str]]:
-    """Yield (line number, message) for the first invisible character or Unicode space on each affected line."""
+    """Yields (line number, message) for the first invisible character or Unicode space on each affected line."""
     for number, line in enumerate(LINE_BREAK.split(text), 1):
         if line.isascii():
             continue

@@ -32,7 +32,7 @@ _PEM_VARIABLES: dict[str, PemKind] = {
 
 
 def database_file_errors(settings: Settings, environ: Mapping[str, str] = os.environ) -> list[str]:
-    """Return an error for each certificate, key, password file or service file that libpq cannot fully parse."""
+    """Returns an error for each certificate, key, password file or service file that libpq cannot fully parse."""
     errors = []
     for key, file, kind in database_files(settings, environ):
         data = file_content(file)
@@ -46,7 +46,7 @@ def database_file_errors(settings: Settings, environ: Mapping[str, str] = os.env
 def database_files(
     settings: Settings, environ: Mapping[str, str] = os.environ
 ) -> Iterator[tuple[str, str, PemKind | None]]:
-    """Yield the parameter, path and PEM kind of each file that libpq looks for."""
+    """Yields the parameter, path and PEM kind of each file that libpq looks for."""
     for _, dsn in settings.connection_strings():
         parameters = parse_dsn(dsn) or {}
         for key, (variable, default, kind) in _LIBPQ_FILES.items():
@@ -54,7 +54,7 @@ def database_files(
 
 
 def tls_file_errors(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
-    """Yield an error message for each invalid TLS file that an environment variable or a destination names.
+    """Yields an error message for each invalid TLS file that an environment variable or a destination names.
 
     A destination's file is reported only if it is partly valid. The HTTP sender reports files that are entirely
     unusable.
@@ -77,7 +77,7 @@ def _encoding_error(data: bytes) -> str | None:
 
 
 def file_content(file: str) -> bytes:
-    """Return the file's content, or b"" if it is missing or unreadable.
+    """Returns the file's content, or b"" if it is missing or unreadable.
 
     That is not an error here: either the file is optional, or libpq or OpenSSL will report it.
     """

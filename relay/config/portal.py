@@ -39,7 +39,7 @@ def _validate_public_url(text: str) -> str:
 
 
 def validate_return_url(text: str) -> str:
-    """Return `text` if it is a valid HTTP(S) URL to send a browser to. Raises ValueError otherwise."""
+    """Returns `text` if it is a valid HTTP(S) URL to send a browser to. Raises ValueError otherwise."""
     if len(text) > _MAX_URL_LENGTH or not _RETURN_URL.fullmatch(text):
         raise ValueError(f"expected https://HOST/PATH in ASCII, with at most {_MAX_URL_LENGTH} characters")
     return text
@@ -97,7 +97,7 @@ class PortalSection(Section):
 
 
 def resolve_portal(section: PortalSection, problems: list[KeyProblem]) -> PortalPolicy | None:
-    """Build the portal policy, or return None if there is no portal. Appends logo file errors to `problems`."""
+    """Builds the portal policy, or returns None if there is no portal. Appends logo file errors to `problems`."""
     if section.url is None:
         return None
     logo = None
@@ -121,7 +121,7 @@ def resolve_portal(section: PortalSection, problems: list[KeyProblem]) -> Portal
 
 
 def _format_network(network: str) -> str:
-    """Format a network for display: a single address is shown without its /32 or /128 suffix."""
+    """Formats a network for display: a single address is shown without its /32 or /128 suffix."""
     return network.removesuffix("/128" if ":" in network else "/32")
 
 

@@ -33,7 +33,7 @@ class PortalKeys:
         self._nonce_key = _mac(keys[0], b"outbox-relay portal nonce")
 
     def token(self, database: str = "") -> str:
-        """Return a random, authenticated token, so that a forged token can be rejected without a database query.
+        """Returns a random, authenticated token, so that a forged token can be rejected without a database query.
 
         With multiple databases, the token is the name of `database`, encrypted with a random nonce. Otherwise it
         consists of random bytes and their HMAC.
@@ -44,7 +44,7 @@ class PortalKeys:
         return _encode_base64(random + _mac(self._signing_keys[0], random)[:_TAG_BYTES])
 
     def token_database(self, token: str) -> str | None:
-        """Return the database name in a token ("" for a single database), or None if the token is not authentic.
+        """Returns the database name in a token ("" for a single database), or None if the token is not authentic.
 
         The caller must still check in that database whether the token is valid.
         """
@@ -56,21 +56,21 @@ class PortalKeys:
         return None if name is None else name.decode().rstrip()
 
     def encrypt_text(self, owner: str, text: str) -> str:
-        """Encrypt `text` for a URL of the tenant `owner`. Plain job ids would reveal the job volume of all tenants."""
+        """Encrypts `text` for a URL of the tenant `owner`. Plain job ids would reveal the job volume of all tenants."""
         return self.encrypt(owner, text.encode())
 
     def decrypt_text(self, owner: str, hidden: str) -> str | None:
-        """Reverse `encrypt_text`. Return None if `hidden` is invalid or was encrypted for a different owner."""
+        """Reverses `encrypt_text`. Returns None if `hidden` is invalid or was encrypted for a different owner."""
         data = self.decrypt(owner, hidden)
         return None if data is None else data.decode()
 
     def encrypt(self, context: str, data: bytes) -> str:
-        """Encrypt `data` for a URL. The nonce is derived from the content, so an event's URL is stable."""
+        """Encrypts `data` for a URL. The nonce is derived from the content, so an event's URL is stable."""
         nonce = _mac(self._nonce_key, f"{context}\0".encode() + data)[:_NONCE_BYTES]
         return _encode_base64(bytes(self._url_ciphers[0].encrypt(data, context.encode(), nonce)))
 
     def decrypt(self, context: str, text: str) -> bytes | None:
-        """Reverse `encrypt`. Return None if `text` is invalid or was encrypted with a different context."""
+        """Reverses `encrypt`. Returns None if `text` is invalid or was encrypted with a different context."""
         return self._decrypt_with_any(self._url_ciphers, _decode_base64(text), context.encode())
 
     def _decrypt_with_any(self, ciphers: Sequence["Aead"], data: bytes, context: bytes) -> bytes | None:
@@ -91,7 +91,7 @@ def _encode_base64(data: bytes) -> str:
 
 
 def _decode_base64(text: str) -> bytes:
-    """Decode URL-safe base64, or return b"" unless it is canonical, so that each token has only one valid spelling."""
+    """Decodes URL-safe base64, or returns b"" unless it is canonical, so that each token has only one spelling."""
     try:
         data = base64.urlsafe_b64decode(text + "==")
     except ValueError:

@@ -12,7 +12,7 @@ from relay.rules.outcomes.redact import MIN_CREDENTIAL_LENGTH, MIN_SECRET_LENGTH
 
 
 def collect_redactions(settings: DestinationSettings) -> tuple[str, ...]:
-    """Return the strings to redact from stored and displayed responses. Unreadable secrets are skipped."""
+    """Returns the strings to redact from stored and displayed responses. Unreadable secrets are skipped."""
     redactions = set(url_redactions(secret_text(settings.url)) if isinstance(settings.url, Secret) else [])
     for name, value in settings.headers.items():
         if isinstance(value, Secret):
@@ -67,6 +67,6 @@ def _proxy_redactions(url: str) -> Iterator[str]:
 
 
 def _basic_auth_redactions(user: str, password: str) -> Iterator[str]:
-    """Yield the password (or the username if the password is empty), and the base64-encoded HTTP Basic credentials."""
+    """Yields the password (or the username if the password is empty), and the base64-encoded HTTP Basic credentials."""
     yield password or user
     yield base64.b64encode(f"{user}:{password}".encode()).decode()

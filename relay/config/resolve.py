@@ -46,7 +46,7 @@ _CONVERTED_ENDPOINT_FIELDS = {
 
 
 def resolve_destination(name: str, settings: DestinationSettings, problems: list[KeyProblem]) -> model.Destination:
-    """Build a `model.Destination`. Appends to `problems` for each unusable secret, header or file."""
+    """Builds a `model.Destination`. Appends to `problems` for each unusable secret, header or file."""
     path: KeyPath = ("destinations", name)
     files = [(key, file) for key, file in settings.tls if key.endswith("_file") and file]
     for key, file in files:
@@ -73,7 +73,7 @@ def _retry_policy(section: Retry) -> model.RetryPolicy:
 
 
 def _keys_disabling_early_tries(section: Retry) -> tuple[str, ...]:
-    """Return the settings that disable early tries (extra retries that do not count toward `max_attempts`).
+    """Returns the settings that disable early tries (extra retries that do not count toward `max_attempts`).
 
     Custom backoff settings disable early tries unless `early` is true, so that the configured delays are respected.
     """
@@ -83,7 +83,7 @@ def _keys_disabling_early_tries(section: Retry) -> tuple[str, ...]:
 
 
 def resolve_requests(settings: DestinationSettings) -> tuple[model.RequestTemplate, ...]:
-    """Return the `requests` entries as templates, with the most specific topic pattern first."""
+    """Returns the `requests` entries as templates, with the most specific topic pattern first."""
     return sort_by_precedence([_entry_template(topic, entry) for topic, entry in settings.requests.items()])
 
 
@@ -113,7 +113,7 @@ def _check_body_secrets(settings: DestinationSettings, path: KeyPath) -> Iterato
 
 
 def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> EndpointPolicy:
-    """Build the `EndpointPolicy`. Appends to `problems` for each unusable encryption key, CA file or proxy."""
+    """Builds the `EndpointPolicy`. Appends to `problems` for each unusable encryption key, CA file or proxy."""
     keys = []
     for index, secret in enumerate(section.keys):
         try:
@@ -142,7 +142,7 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
 
 
 def apply_synced_keys(policy: EndpointPolicy, section: EndpointsSection) -> EndpointPolicy:
-    """Return `policy`, updated from `section` with the settings that `relay sync` writes to the database."""
+    """Returns `policy`, updated from `section` with the settings that `relay sync` writes to the database."""
     others = {key: getattr(section, key) for key in SYNCED_KEYS if key != "topics"}
     return replace(policy, topics=_topic_catalog(section), **others)
 
@@ -166,12 +166,12 @@ def _signature_scheme(signature: EndpointSignature) -> SignatureScheme:
 
 
 def resolve_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[model.Role, str]:
-    """Return the configured dashboard and API tokens by role. Appends to `problems` for each unusable token."""
+    """Returns the configured dashboard and API tokens by role. Appends to `problems` for each unusable token."""
     return {role: token for role, token in _web_tokens(web, problems).items() if role != "wake"}
 
 
 def resolve_wake_token(web: WebSection, problems: list[KeyProblem]) -> str | None:
-    """Return `web.wake_token`, or None. Like `resolve_tokens`, appends to `problems` for every unusable web token."""
+    """Returns `web.wake_token`, or None. Like `resolve_tokens`, appends to `problems` for every unusable web token."""
     return _web_tokens(web, problems).get("wake")
 
 
@@ -202,7 +202,7 @@ def _web_tokens(web: WebSection, problems: list[KeyProblem]) -> dict[_TokenName,
 
 
 def file_digest(file: str) -> bytes:
-    """Return a digest of the file's content, or of the exception's type name if the file cannot be read."""
+    """Returns a digest of the file's content, or of the exception's type name if the file cannot be read."""
     try:
         with Path(file).open("rb") as stream:
             return hashlib.sha256(stream.read(MAX_FILE_BYTES)).digest()
@@ -211,7 +211,7 @@ def file_digest(file: str) -> bytes:
 
 
 def _file_error(file: str) -> str | None:
-    """Return an error message if the file cannot be opened, and otherwise None."""
+    """Returns an error message if the file cannot be opened, and otherwise None."""
     try:
         with Path(file).open("rb"):
             return None

@@ -45,28 +45,28 @@ class Secret:
         return hash((self._text, self.error))
 
     def get_secret_value(self) -> str:
-        """Return the secret's value, or "" if it could not be read."""
+        """Returns the secret's value, or "" if it could not be read."""
         return self._text
 
     def text(self) -> str:
-        """Return the secret's value. Raises ValueError if it could not be read."""
+        """Returns the secret's value. Raises ValueError if it could not be read."""
         if self.error:
             raise ValueError(self.error)
         return self._text
 
     def trimmed(self) -> "Secret":
-        """Return a copy without leading and trailing spaces or invisible characters, for values such as tokens."""
+        """Returns a copy without leading and trailing spaces or invisible characters, for values such as tokens."""
         visible = [index for index, character in enumerate(self._text) if character.isprintable() and character != " "]
         text = self._text[visible[0] : visible[-1] + 1] if visible else self._text
         return Secret(self.origin, text, self.error, file=self.file)
 
     def reread(self) -> "Secret":
-        """Reread the secret from its file. Return `self` if the secret does not come from a file."""
+        """Rereads the secret from its file. Returns `self` if the secret does not come from a file."""
         return from_file(self.file) if self.file else self
 
 
 def secret_text(value: str | Secret) -> str:
-    """Return the text of a string or secret. An unreadable secret gives ""."""
+    """Returns the text of a string or secret. An unreadable secret gives ""."""
     return value.get_secret_value() if isinstance(value, Secret) else value
 
 
@@ -81,7 +81,7 @@ class ReferenceResolver:
         self._from_variable = functools.cache(lambda name: from_variable(name, environ))
 
     def resolve(self, value: Any, path: KeyPath = ()) -> Any:
-        """Return `value` with each reference replaced by a `Secret`. An unreadable secret has its `error` set."""
+        """Returns `value` with each reference replaced by a `Secret`. An unreadable secret has its `error` set."""
         if isinstance(value, list):
             return [self.resolve(item, (*path, index)) for index, item in enumerate(value)]
         if not isinstance(value, dict):
@@ -99,7 +99,7 @@ class ReferenceResolver:
 
 
 def find_secrets(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Secret]]:
-    """Yield each secret in nested mappings and lists, with its path."""
+    """Yields each secret in nested mappings and lists, with its path."""
     if isinstance(value, Secret):
         yield path, value
     elif isinstance(value, dict | list):
@@ -108,7 +108,7 @@ def find_secrets(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, S
 
 
 def find_env_references(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, str]]:
-    """Yield the key path and variable name of each `{env: NAME}` in `value`, without reading the variables."""
+    """Yields the key path and variable name of each `{env: NAME}` in `value`, without reading the variables."""
     match value:
         case {"env": str(name)} if _may_be_reference(value, path):
             yield path, name
@@ -130,7 +130,7 @@ def _may_be_reference(value: Mapping[str, Any], path: KeyPath) -> bool:
 
 
 def from_option(text: str) -> Secret:
-    """Read the secret for a command-line option of the form `env:NAME` or `file:PATH`. Raises ValueError otherwise."""
+    """Reads the secret for a command-line option of the form `env:NAME` or `file:PATH`. Raises ValueError otherwise."""
     kind, _, name = text.partition(":")
     match kind:
         case "env":
@@ -141,7 +141,7 @@ def from_option(text: str) -> Secret:
 
 
 def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
-    """Return the secret in an environment variable."""
+    """Returns the secret in an environment variable."""
     if name not in environ and (error := _name_error(name, r"[\w.-]+")):
         return Secret("environment", error=error)
     raw = environ.get(name, "")
@@ -153,7 +153,7 @@ def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
 
 
 def from_file(name: str) -> Secret:
-    """Return the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
+    """Returns the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
     if message := _name_error(name):
         return Secret("file", error=message)
     origin, raw, text, message = f"file {name}", "", "", None
@@ -172,7 +172,7 @@ def from_file(name: str) -> Secret:
 
 
 def _strip_editor_artifacts(raw: str) -> str:
-    """Strip what a text editor may add to a secret: a byte order mark, and surrounding line breaks and blank lines.
+    """Strips what a text editor may add to a secret: a byte order mark, and surrounding line breaks and blank lines.
 
     Spaces on non-blank lines are kept, because a password may begin or end with a space.
     """
@@ -187,7 +187,7 @@ def is_utf8(variable: str) -> bool:
 
 
 def _name_error(name: str, pattern: str = ".+") -> str | None:
-    """Return an error message if a variable or file name looks like the secret itself, and so must not be printed."""
+    """Returns an error message if a variable or file name looks like the secret itself, and so must not be printed."""
     if not re.fullmatch(pattern, name) or "whsec_" in name or "-----" in name or "://" in name:
         return f"contains a value instead of a name: write {REFERENCE_SYNTAX}"
     return None

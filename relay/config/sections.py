@@ -43,7 +43,7 @@ class Section(BaseModel):
     @model_validator(mode="before")
     @classmethod
     def _empty_is_default(cls, data: Any) -> Any:
-        """Accept a section such as `retry:` whose keys are all commented out."""
+        """Accepts a section such as `retry:` whose keys are all commented out."""
         return {} if data is None else data
 
 
@@ -140,7 +140,7 @@ class DatabaseSection(Section):
         return secrets, [dsn_address(secret) for secret in (self.dsn, self.listen_dsn) if secret], self._address
 
     def bind(self, name: str, address: Mapping[str, str], prefix: str) -> Self:
-        """Bind this section to one database of a multi-database configuration, and return `self`.
+        """Binds this section to one database of a multi-database configuration, and returns `self`.
 
         `address` overrides libpq parameters. `prefix` is the key path prefix of the database's settings, for error
         messages.
@@ -149,17 +149,17 @@ class DatabaseSection(Section):
         return self
 
     def setting_path(self, key: Literal["dsn", "listen_dsn"]) -> str:
-        """Return the full path of the setting that supplies this database's `key`, for error messages."""
+        """Returns the full path of the setting that supplies this database's `key`, for error messages."""
         return self._prefix + key
 
     def as_user(self, user: str | None) -> Self:
-        """Return settings that connect to the same database as `user`. libpq must look up that user's password."""
+        """Returns settings that connect to the same database as `user`. libpq must look up that user's password."""
         return (
             self if user is None else self.model_copy().bind(self._name, {**self._address, "user": user}, self._prefix)
         )
 
     def current_dsn(self) -> str:
-        """Return `dsn` with its password or IAM `identity`, after rereading any secret files. Raises ConfigError."""
+        """Returns `dsn` with its password or IAM `identity`, after rereading any secret files. Raises ConfigError."""
         return self._build_dsn(self.dsn, self._address)
 
     def current_listen_dsn(self) -> str:

@@ -92,12 +92,12 @@ class Settings(BaseSettings):
         return {"database": {}} | given
 
     def set_origin(self, origin: ConfigOrigin, broken: tuple[KeyProblem, ...] = ()) -> Self:
-        """Record where these settings were read from, and the problems of any skipped destinations. Return `self`."""
+        """Records where these settings were read from, and the problems of any skipped destinations. Returns `self`."""
         self._origin, self._broken, self._files = origin, broken, None
         return self
 
     def for_database(self, database: DatabaseSection) -> Self:
-        """Return a copy whose `database` is replaced, for a command that targets one of several databases."""
+        """Returns a copy whose `database` is replaced, for a command that targets one of several databases."""
         return self.model_copy(update={"database": database})
 
     @property
@@ -106,7 +106,7 @@ class Settings(BaseSettings):
         return self._origin
 
     def files(self) -> frozenset[str]:
-        """Return the files to watch for a reload: the configuration, secret files and the destinations' TLS files."""
+        """Returns the files to watch for a reload: the configuration, secret files and the destinations' TLS files."""
         if self._files is None:  # cached, because a running replica calls this every few seconds
             tls_files = (
                 value
@@ -118,7 +118,7 @@ class Settings(BaseSettings):
         return self._files
 
     def resolved_destinations(self) -> tuple[model.Destination, ...]:
-        """Return every destination as a `model.Destination`, with its secrets and headers read and validated.
+        """Returns every destination as a `model.Destination`, with its secrets and headers read and validated.
 
         Raises ConfigError with one line per unusable secret, header or file. If `replica.skip_broken_destinations` is
         set, returns only the valid destinations, and raises only if none is valid.
@@ -127,7 +127,7 @@ class Settings(BaseSettings):
         return destinations
 
     def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
-        """Load each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.
+        """Loads each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.
 
         Destinations whose code fails to load are passed to `skip_broken`. This runs user code, so call it only in a
         process that will send requests.
@@ -142,11 +142,11 @@ class Settings(BaseSettings):
         return self.skip_broken(problems) if problems else self
 
     def destination_names(self) -> frozenset[str]:
-        """Return the names of all configured destinations, valid or not."""
+        """Returns the names of all configured destinations, valid or not."""
         return frozenset(self.destinations) | {str(problem.destination) for problem in self._broken}
 
     def database_connections(self) -> int:
-        """Return the number of PostgreSQL connections for which a replica reserves file descriptors."""
+        """Returns the number of PostgreSQL connections for which a replica reserves file descriptors."""
         if not self.databases.is_present:
             return self.database.pool_size
         count = len(self.databases.named) + (_ASSUMED_LISTED_DATABASES if self.databases.listed.is_present else 0)
@@ -154,20 +154,20 @@ class Settings(BaseSettings):
         return count * (self.database.pool_size + 3)
 
     def max_deadline_s(self) -> float:
-        """Return the longest request timeout of any destination or endpoint."""
+        """Returns the longest request timeout of any destination or endpoint."""
         deadlines_s = [section.deadline_s for section in self.destinations.values()]
         deadlines_s += [self.endpoints.deadline_s] if self.endpoints.is_present else []
         return max(deadlines_s, default=self.defaults.deadline_s)
 
     def shutdown_deadlines(self) -> ShutdownDeadlines:
-        """Return the deadlines for the stages of a graceful shutdown, within `replica.termination_grace_s`."""
+        """Returns the deadlines for the stages of a graceful shutdown, within `replica.termination_grace_s`."""
         # An explicit `drain_s` is never adjusted here: validation ensures that it exceeds every request timeout and
         # fits in the grace period.
         wanted_s = max(self.replica.drain_s, self.max_deadline_s() + SETTLE_MARGIN_S)
         return shutdown_deadlines(self.replica.termination_grace_s, wanted_drain_s=wanted_s)
 
     def connection_strings(self) -> list[tuple[KeyPath, str]]:
-        """Return each connection string in `database` and `databases`, with its key path. The text may be secret."""
+        """Returns each connection string in `database` and `databases`, with its key path. The text may be secret."""
         dsns: list[tuple[KeyPath, Secret | None]] = [
             (("database", "dsn"), self.database.dsn),
             (("database", "listen_dsn"), self.database.listen_dsn),
@@ -176,27 +176,27 @@ class Settings(BaseSettings):
         return [(path, dsn.get_secret_value()) for path, dsn in dsns if dsn]
 
     def max_attempts_by_destination(self) -> dict[str, int]:
-        """Return `max_attempts` by destination name. Endpoints share one entry, keyed by the endpoint name prefix."""
+        """Returns `max_attempts` by destination name. Endpoints share one entry, keyed by the endpoint name prefix."""
         max_attempts = {name: section.retry.max_attempts for name, section in self.destinations.items()}
         return max_attempts | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
 
     def destinations_without_secrets(self) -> dict[str, model.Destination]:
-        """Return partial destinations with only the request templates and key suffix, so that no secret is needed."""
+        """Returns partial destinations with only the request templates and key suffix, so that no secret is needed."""
         return {
             name: model.Destination(name, "", requests=resolve_requests(section), key_suffix=section.key_suffix)
             for name, section in self.destinations.items()
         }
 
     def describe_problems(self, name: str) -> str:
-        """Return the errors that caused the destination `name` to be skipped, one per line."""
+        """Returns the errors that caused the destination `name` to be skipped, one per line."""
         return str(self._origin.error(problem for problem in self._broken if problem.destination == name))
 
     def max_ages_s(self) -> dict[str, float]:
-        """Return the `max_age_s` of each destination that has one."""
+        """Returns the `max_age_s` of each destination that has one."""
         return {name: section.max_age_s for name, section in self.destinations.items() if section.max_age_s is not None}
 
     def broken_destinations(self) -> dict[str, str]:
-        """Map each skipped destination to its errors, one per line. Raises ConfigError like `resolved_destinations`."""
+        """Maps skipped destinations to their errors, one per line. Raises ConfigError like `resolved_destinations`."""
         _, skipped = self._resolve_destinations()
         broken: dict[str, list[KeyProblem]] = {}
         for problem in skipped:
@@ -204,7 +204,7 @@ class Settings(BaseSettings):
         return {name: str(self._origin.error(problems)) for name, problems in broken.items()}
 
     def skip_broken(self, problems: Sequence[KeyProblem]) -> Self:
-        """Return these settings without the destinations that have `problems`.
+        """Returns these settings without the destinations that have `problems`.
 
         If there are problems, raises ConfigError unless `replica.skip_broken_destinations` is set, every problem is
         specific to one destination, and at least one valid destination remains.
@@ -222,7 +222,7 @@ class Settings(BaseSettings):
         return tuple(destination for destination in resolved if destination.name in usable), (*self._broken, *problems)
 
     def resolved_endpoints(self) -> EndpointPolicy | None:
-        """Return the endpoint policy with its encryption keys loaded, or None if there is no `endpoints` section.
+        """Returns the endpoint policy with its encryption keys loaded, or None if there is no `endpoints` section.
 
         Raises ConfigError with one line per unusable encryption key or file.
         """
@@ -239,7 +239,7 @@ class Settings(BaseSettings):
         return replace(policy, keys=()) if policy and problems else policy
 
     def resolved_portal(self) -> PortalPolicy | None:
-        """Return the portal policy, or None if there is no portal. Raises ConfigError if the logo is unusable."""
+        """Returns the portal policy, or None if there is no portal. Raises ConfigError if the logo is unusable."""
         problems: list[KeyProblem] = []
         policy = resolve_portal(self.portal, problems)
         if problems:
@@ -247,7 +247,7 @@ class Settings(BaseSettings):
         return policy
 
     def resolved_tokens(self) -> dict[model.Role, str]:
-        """Return the configured dashboard and API tokens by role. Raises ConfigError if a token is unusable."""
+        """Returns the configured dashboard and API tokens by role. Raises ConfigError if a token is unusable."""
         problems: list[KeyProblem] = []
         tokens = resolve_tokens(self.web, problems)
         if problems:
@@ -255,7 +255,7 @@ class Settings(BaseSettings):
         return tokens
 
     def resolved_wake_token(self) -> str | None:
-        """Return `web.wake_token`, or None if it is not set. Raises ConfigError if any web token is unusable."""
+        """Returns `web.wake_token`, or None if it is not set. Raises ConfigError if any web token is unusable."""
         problems: list[KeyProblem] = []
         token = resolve_wake_token(self.web, problems)
         if problems:
@@ -263,7 +263,7 @@ class Settings(BaseSettings):
         return token
 
     def resolved_wake_address(self) -> WakeAddress | None:
-        """Return the URL and token for wake requests, or None if `web.wake_url` is not set.
+        """Returns the URL and token for wake requests, or None if `web.wake_url` is not set.
 
         Raises ConfigError if the wake token is unusable. Errors in the other web tokens are ignored, because an
         operator's shell may not have them.
@@ -280,7 +280,7 @@ class Settings(BaseSettings):
 
 
 def _merge_defaults(defaults: object, overrides: object) -> object:
-    """Merge `defaults` and `overrides` recursively. Values in `overrides` take precedence."""
+    """Merges `defaults` and `overrides` recursively. Values in `overrides` take precedence."""
     if not isinstance(defaults, Mapping) or not isinstance(overrides, Mapping | None):
         return overrides
     given = overrides or {}

@@ -17,7 +17,7 @@ from relay.text.escaping import printable
 def reference_only_variables(
     content: Mapping[str, Any], overrides: Mapping[KeyPath, str], values: Mapping[str, Any]
 ) -> set[str]:
-    """Return the RELAY_* variables that only supply `{env: NAME}` references, and must not override a setting.
+    """Returns the RELAY_* variables that only supply `{env: NAME}` references, and must not override a setting.
 
     `content` is the parsed file. `overrides` maps key paths to the names of the RELAY_* variables that are set.
     `values` contains the values of those variables by section and key, and may also contain references.
@@ -47,7 +47,7 @@ def reference_only_variables(
 def shared_variable_warnings(
     content: Mapping[str, Any], overrides: Mapping[KeyPath, str], reference_only: set[str]
 ) -> Iterator[str]:
-    """Yield a warning for each referenced variable whose effect differs between releases."""
+    """Yields a warning for each referenced variable whose effect differs between releases."""
     reference_paths = {name: reference_path for reference_path, name in find_env_references(content)}
     for path, name in overrides.items():
         reference_path = reference_paths.get(name, path)
@@ -71,7 +71,7 @@ def _first_release_with(key: str) -> int | None:
 
 
 def _keys(content: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the file's sections and keys in the notation of `released_keys`."""
+    """Yields the file's sections and keys in the notation of `released_keys`."""
     for section, value in content.items():
         yield section
         if isinstance(value, dict):

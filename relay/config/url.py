@@ -16,7 +16,7 @@ _NOT_A_PROXY = (
 
 
 def validate_webhook_url(text: str) -> str:
-    """Return `text` if it is a valid webhook URL. Otherwise raise ValueError with a suggested fix."""
+    """Returns `text` if it is a valid webhook URL. Otherwise raise ValueError with a suggested fix."""
     url = _parse_url(text)
     if url.scheme not in {"http", "https"}:
         raise ValueError(f"scheme {url.scheme!r} is not supported: write https://…")
@@ -34,7 +34,7 @@ def validate_webhook_url(text: str) -> str:
 
 
 def validate_wake_url(text: str) -> str:
-    """Return the replicas' base URL, without any trailing `/wake`. Raises ValueError if the URL is invalid."""
+    """Returns the replicas' base URL, without any trailing `/wake`. Raises ValueError if the URL is invalid."""
     if "?" in validate_webhook_url(text):
         raise ValueError("has a query; write only the address of web.port, such as http://relay:8080")
     address = httpx.URL(text)
@@ -43,7 +43,7 @@ def validate_wake_url(text: str) -> str:
 
 
 def validate_trace_url(text: str) -> str:
-    """Return `text` if it is a valid URL template for a trace viewer. Raises ValueError otherwise."""
+    """Returns `text` if it is a valid URL template for a trace viewer. Raises ValueError otherwise."""
     advice = "write an address such as https://jaeger.example.com/trace/{trace_id}"
     url = _parse_url(text)
     if url.scheme not in {"http", "https"} or not url.raw_host:
@@ -56,7 +56,7 @@ def validate_trace_url(text: str) -> str:
 
 
 def validate_proxy_url(text: str) -> str:
-    """Return `text` if it is a valid proxy URL. Otherwise raise ValueError, without quoting the URL.
+    """Returns `text` if it is a valid proxy URL. Otherwise raise ValueError, without quoting the URL.
 
     An "@" after a "/", "?" or "#" is rejected: it means that the password is not percent-encoded, so part of the
     credentials would be parsed as the host. Any other path is ignored.
@@ -72,24 +72,24 @@ def validate_proxy_url(text: str) -> str:
 
 
 def normalize_url(url: str) -> str:
-    """Normalize a valid URL to the form used in requests: ASCII only, no default port, and a path of at least "/"."""
+    """Normalizes a valid URL to the form used in requests: ASCII only, no default port, and a path of at least "/"."""
     parsed = httpx.URL(url)
     return f"{parsed.scheme}://{parsed.netloc.decode('ascii')}{parsed.raw_path.decode('ascii')}"
 
 
 def host(url: str) -> str:
-    """Return the host of a URL: a name in ASCII, or an address without brackets."""
+    """Returns the host of a URL: a name in ASCII, or an address without brackets."""
     return httpx.URL(url).raw_host.decode("ascii")
 
 
 def origin(url: str) -> tuple[str, str, int]:
-    """Return scheme, host and port (RFC 6454), with the scheme's default port if the URL has none."""
+    """Returns scheme, host and port (RFC 6454), with the scheme's default port if the URL has none."""
     parsed = httpx.URL(url)
     return parsed.scheme, parsed.raw_host.decode("ascii"), parsed.port or (443 if parsed.scheme == "https" else 80)
 
 
 def _parse_url(text: str, *, any_notation: bool = False) -> httpx.URL:
-    """Parse a URL, or raise ValueError. If `any_notation` is true, allow nonstandard IP notations such as `127.1`.
+    """Parses a URL, or raises ValueError. If `any_notation` is true, allows nonstandard IP notations such as `127.1`.
 
     Both `urlsplit` and httpx parse the URL, because only `urlsplit` validates ports and brackets. Control characters
     are rejected explicitly, because both parsers ignore or accept some of them.
@@ -120,7 +120,7 @@ def _host_length_error(url: httpx.URL) -> str | None:
 
 
 def _idna_error(name: str) -> str:
-    """Return the error for a host name that is invalid in IDNA 2008. Suggest its IDNA 2003 encoding if valid."""
+    """Returns the error for a host name that is invalid in IDNA 2008. Suggest its IDNA 2003 encoding if valid."""
     try:
         ascii_name = name.encode("idna").decode("ascii")
     except UnicodeError:

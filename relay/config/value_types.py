@@ -52,7 +52,7 @@ def _dsn(value: object) -> Secret:
 
 
 def _url(value: object) -> str | Secret:
-    """Validate a webhook URL. An invalid string raises ValueError. An invalid secret is returned with `error` set."""
+    """Validates a webhook URL. An invalid string raises ValueError. An invalid secret is returned with `error` set."""
     if isinstance(value, str):
         return validate_webhook_url(value)
     if not isinstance(value, Secret):
@@ -170,7 +170,7 @@ def _number(value: object) -> object:
 
 
 def _port(value: object) -> object:
-    """Accept a port number, or an `{env: NAME}` or `{file: PATH}` reference to one.
+    """Accepts a port number, or an `{env: NAME}` or `{file: PATH}` reference to one.
 
     A reference to an unset variable gives port 0 instead of an error, because most commands need no port.
     """
@@ -203,7 +203,7 @@ def _require_one_per_hour(rate_per_s: float) -> float:
 
 
 def regex_validator(pattern: str, expected: str) -> AfterValidator:
-    """Return a validator for text that matches the whole `pattern`; `expected` describes it in the error message."""
+    """Returns a validator for text that matches the whole `pattern`; `expected` describes it in the error message."""
 
     def check(text: str) -> str:
         if not re.fullmatch(pattern, text):

@@ -33,7 +33,7 @@ _JSON_CONTENT_TYPE = re.compile(
 
 
 def warnings(settings: Settings) -> list[str]:
-    """Return all warning messages for these settings."""
+    """Returns all warning messages for these settings."""
     general = [
         *settings.origin.warnings,
         *_suspicious_secrets(settings),
@@ -70,7 +70,7 @@ def _connection_string_warnings(settings: Settings) -> Iterator[str]:
 
 
 def _unexpanded_variables(settings: Settings) -> Iterator[str]:
-    """Warn once per value about an unexpanded variable such as `${NAME}`. The value is not shown: it may be secret."""
+    """Warns once per value about an unexpanded variable such as `${NAME}`. The value is not shown: it may be secret."""
     first_paths: dict[str, KeyPath] = {}
     for path, value in _leaf_values(settings, ()):
         if isinstance(value, Secret) and UNEXPANDED_VARIABLE.fullmatch(value.get_secret_value()):
@@ -85,7 +85,7 @@ def _unexpanded_variables(settings: Settings) -> Iterator[str]:
 
 
 def _leaf_values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
-    """Yield each leaf value with its key path. Skip `endpoints.topics`, which contains free-form text."""
+    """Yields each leaf value with its key path. Skips `endpoints.topics`, which contains free-form text."""
     value = vars(value) if isinstance(value, BaseModel) else value
     if not isinstance(value, dict | tuple):
         yield path, value
@@ -95,7 +95,7 @@ def _leaf_values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object
 
 
 def _suspicious_secrets(settings: Settings) -> Iterator[str]:
-    """Warn about secrets with a byte order mark, leading or trailing spaces, or invisible characters.
+    """Warns about secrets with a byte order mark, leading or trailing spaces, or invisible characters.
 
     These are not errors, because any text is a valid password or HMAC key.
     """
@@ -198,7 +198,7 @@ def _skipped_destinations(settings: Settings) -> Iterator[str]:
 
 
 def _short_lease(settings: Settings) -> Iterator[str]:
-    """Warn if `replica.lease_s` is too short for the longest request timeout.
+    """Warns if `replica.lease_s` is too short for the longest request timeout.
 
     A lease is renewed after a third of its duration, so a job that waits for a request slot may start with only two
     thirds of its lease left.
@@ -227,7 +227,7 @@ def _unusable_tokens(settings: Settings) -> Iterator[str]:
 
 
 def overlap_warnings(destinations: Mapping[str, DestinationSettings]) -> Iterator[str]:
-    """Yield a warning for each group of destinations that could send the same idempotency key to the same receiver."""
+    """Yields a warning for each group of destinations that could send the same idempotency key to the same receiver."""
     receivers: dict[tuple[object, ...], _Subscriptions] = {}
     for name, destination in destinations.items():
         if url := secret_text(destination.url):
@@ -256,7 +256,7 @@ class _Subscriptions:
         self._by_prefix: dict[str, list[str]] = {}
 
     def add(self, name: str, topics: tuple[str, ...]) -> None:
-        """Add a destination, and merge its set with the sets of all earlier destinations whose topics overlap."""
+        """Adds a destination, and merges its set with the sets of all earlier destinations whose topics overlap."""
         for topic in topics:
             self._parents.setdefault(name, name)
             covering = [topic, *(f"{prefix}*" for prefix in _prefixes(topic))]
@@ -270,7 +270,7 @@ class _Subscriptions:
                 self._by_prefix.setdefault(prefix, []).append(name)
 
     def overlapping(self) -> list[list[str]]:
-        """Return the sets that have more than one destination."""
+        """Returns the sets that have more than one destination."""
         sets: dict[str, list[str]] = {}
         for name in self._parents:
             sets.setdefault(self._find_root(name), []).append(name)
@@ -280,14 +280,14 @@ class _Subscriptions:
         self._parents[self._find_root(second)] = self._find_root(first)
 
     def _find_root(self, name: str) -> str:
-        """Return the destination that represents the set of `name`."""
+        """Returns the destination that represents the set of `name`."""
         while (parent := self._parents[name]) != name:
             self._parents[name] = name = self._parents[parent]
         return name
 
 
 def _prefixes(topic: str) -> list[str]:
-    """Return the topic's prefixes that end in a dot, plus the empty prefix if the pattern `*` matches the topic."""
+    """Returns the topic's prefixes that end in a dot, plus the empty prefix if the pattern `*` matches the topic."""
     prefixes = [topic[: index + 1] for index, character in enumerate(topic) if character == "."]
     # The pattern `*` does not match the relay's own events. Assume that it does not overlap `relay.*` either, because
     # applications rarely have topics of their own with that prefix.

@@ -38,7 +38,7 @@ class ValueKind(Enum):
 
 
 def value_kind(path: KeyPath) -> ValueKind:
-    """Return the kind of value that the setting at `path` accepts."""
+    """Returns the kind of value that the setting at `path` accepts."""
     is_example = path[:2] == ("endpoints", "topics") and path[3:4] == ("example",)
     is_argument = path[:1] == ("destinations",) and path[2:4] == ("httpx", "arguments")
     if is_in_filter(path) or is_in_body(path) or is_in_schema(path) or is_example or is_argument:
@@ -49,7 +49,7 @@ def value_kind(path: KeyPath) -> ValueKind:
 
 
 def ambiguity_warning(node: ScalarNode, value: ScalarValue, path: KeyPath, text: str, kind: ValueKind) -> str | None:
-    """Return a warning if the scalar at `path` is probably misparsed, or else None. `text` is the whole document."""
+    """Returns a warning if the scalar at `path` is probably misparsed, or else None. `text` is the whole document."""
     if node.style or node.tag:
         return None
     start, end = node.start_mark.index, node.end_mark.index
@@ -70,7 +70,7 @@ def ambiguity_warning(node: ScalarNode, value: ScalarValue, path: KeyPath, text:
 
 
 def _query_warning(literal: str, value: ScalarValue) -> str | None:
-    """Return a warning if a query parameter would be sent with a different spelling than it has in the file."""
+    """Returns a warning if a query parameter would be sent with a different spelling than it has in the file."""
     if not isinstance(value, int) or str(value).lower() == literal:
         return None
     if isinstance(value, bool):

@@ -31,7 +31,7 @@ EXPECTED_SCHEMA = "expected a JSON Schema, such as {type: object, properties: {.
 
 
 def read_text(path: Path, *, too_large: str = "this is not a relay configuration") -> str:
-    """Return the file's text, without a byte order mark.
+    """Returns the file's text, without a byte order mark.
 
     Raises ConfigError if the file cannot be read, is over 1 MiB, or is not UTF-8, UTF-16 or UTF-32. `too_large` is
     the advice for a file over the limit.
@@ -55,7 +55,7 @@ def read_text(path: Path, *, too_large: str = "this is not a relay configuration
 def parse_mapping(
     file: str, text: str, known_keys: Container[str], *, is_filter: bool = False, is_schema: bool = False
 ) -> tuple[dict[str, Any], ConfigOrigin]:
-    """Parse `text` as a YAML mapping, and return it with its keys' line numbers. Empty text gives an empty mapping.
+    """Parses `text` as a YAML mapping, and returns it with its keys' line numbers. Empty text gives an empty mapping.
 
     Raises ConfigError for invalid YAML, a root that is not a mapping, duplicate or non-string keys, unknown tags, and
     excessive alias expansion. Errors quote only keys, because a value may be a secret. Only `known_keys` may appear
@@ -102,7 +102,7 @@ class _Reader:
         self._checked: set[tuple[int, ValueKind]] = set()
 
     def mapping(self, node: MappingNode, path: KeyPath, depth: int = 0) -> dict[str, Any]:
-        """Convert a mapping node to a dict. Merge keys (`<<`) are applied first, so explicit keys override them."""
+        """Converts a mapping node to a dict. Merge keys (`<<`) are applied first, so explicit keys override them."""
         self._count_node(node, depth)
         content: dict[str, Any] = {}
         for key, value in node.value:
@@ -159,7 +159,7 @@ class _Reader:
         return value
 
     def _warn_if_ambiguous(self, node: ScalarNode, value: ScalarValue, path: KeyPath) -> None:
-        """Warn if YAML probably misparsed the scalar, at most once per scalar.
+        """Warns if YAML probably misparsed the scalar, at most once per scalar.
 
         A YAML alias can reuse the scalar in settings that accept different kinds of value, so each kind is checked.
         """
@@ -172,7 +172,7 @@ class _Reader:
             self._checked.update((id(node), any_kind) for any_kind in ValueKind)
 
     def _key_name(self, key: Node, path: KeyPath) -> str:
-        """Return the key as text, or "?" for a key that is a list or a mapping."""
+        """Returns the key as text, or "?" for a key that is a list or a mapping."""
         if not isinstance(key, ScalarNode):
             self._reject_key(key, (*path, "?"))
             return "?"
@@ -193,7 +193,7 @@ class _Reader:
             self.problems.append(KeyProblem(path, "unsupported tag (!…); remove it"))
 
     def _require_colon(self, key: Node, value: Node, path: KeyPath) -> None:
-        """Reject a key without a colon, such as `c` in `{a: b, c}`.
+        """Rejects a key without a colon, such as `c` in `{a: b, c}`.
 
         The error omits the key, because the key may be the rest of a password that contains a comma.
         """
@@ -236,7 +236,7 @@ def _is_merge_key(key: Node) -> bool:
 
 
 def _normalize_collection(node: Node) -> Node:
-    """Convert a `!!set` to a sequence and an `!!omap` to a mapping. Return other nodes unchanged."""
+    """Converts a `!!set` to a sequence and an `!!omap` to a mapping. Returns other nodes unchanged."""
     if isinstance(node, MappingNode) and node.tag == f"{TAG_PREFIX}set":
         return SequenceNode("", [key for key, _ in node.value], node.start_mark, node.end_mark)
     is_omap = isinstance(node, SequenceNode) and node.tag == f"{TAG_PREFIX}omap"

@@ -51,7 +51,7 @@ class Document:
 
 
 def parse(text: str) -> Document:
-    """Parse a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
+    """Parses a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
     if control := _CONTROL.search(text):
         raise InvalidYamlError(
             line_at(text, control.start()), "control character; write it as an escape in double quotes"
@@ -68,7 +68,7 @@ def parse(text: str) -> Document:
 
 
 def line_at(text: str, index: int) -> int:
-    """Return the 1-based line number of the character at `index`."""
+    """Returns the 1-based line number of the character at `index`."""
     return len(LINE_BREAK.findall(text, 0, index)) + 1
 
 
@@ -81,7 +81,7 @@ def _check_version(lines: list[str]) -> None:
 
 
 def _yaml_1_2_events(text: str, libyaml_error: InvalidYamlError) -> Iterator[Any]:
-    """Yield ruamel.yaml's parser events.
+    """Yields ruamel.yaml's parser events.
 
     ruamel.yaml's errors quote the input, which may contain secrets. They are replaced by `libyaml_error`, or by a
     generic error if ruamel.yaml fails on a later line.
@@ -98,7 +98,7 @@ def _yaml_1_2_events(text: str, libyaml_error: InvalidYamlError) -> Iterator[Any
 
 
 def _compose(events: Iterable[Any]) -> Document:
-    """Build the node tree from PyYAML or ruamel.yaml events, which have the same class names and attributes.
+    """Builds the node tree from PyYAML or ruamel.yaml events, which have the same class names and attributes.
 
     An untagged node gets the tag "". An alias resolves to the most recent node with that anchor.
     """
@@ -147,7 +147,7 @@ def _close_collection(collection: yaml.Node, event: Any) -> None:
 
 
 def _convert_error(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
-    """Convert a PyYAML error to an InvalidYamlError, adding a suggested fix for common mistakes."""
+    """Converts a PyYAML error to an InvalidYamlError, adding a suggested fix for common mistakes."""
     mark = error.problem_mark or error.context_mark
     message = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
     if mark and "cannot start any token" in message:

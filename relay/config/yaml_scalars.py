@@ -33,7 +33,7 @@ ScalarValue = str | int | float | bool | None
 
 
 def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> ScalarValue:
-    """Return the Python value of a scalar. Raises ValueError, whose message never quotes the value."""
+    """Returns the Python value of a scalar. Raises ValueError, whose message never quotes the value."""
     text = str(node.value)
     untagged = _parse_untagged_1_1 if is_yaml_1_1 else _parse_untagged
     if not node.tag:
@@ -56,7 +56,7 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> ScalarValue:
 
 
 def lost_digits_message(text: str, value: ScalarValue) -> str | None:
-    """Return an error message if parsing `text` as the number `value` dropped leading zeros or lost precision."""
+    """Returns an error message if parsing `text` as the number `value` dropped leading zeros or lost precision."""
     if type(value) is int and _LEADING_ZERO.match(text):
         return "number with a leading zero; quote it if it is text, or remove the zero"
     if type(value) is float and math.isfinite(value) and _DECIMAL.fullmatch(text):
@@ -68,7 +68,7 @@ def lost_digits_message(text: str, value: ScalarValue) -> str | None:
 
 
 def parse_number_literal(text: str) -> int | float | None:
-    """Parse a number literal such as `1_000` or `0b11`, or return None.
+    """Parses a number literal such as `1_000` or `0b11`, or returns None.
 
     The YAML core schema treats these literals as strings, so they are converted only where a number is expected.
     """

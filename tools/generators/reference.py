@@ -179,7 +179,7 @@ Row = tuple[str, str, str, str]
 
 
 def reference() -> str:
-    """Return the page as Markdown."""
+    """Returns the page as Markdown."""
     schema = schema_with_descriptions()
     sections = schema["$defs"]
     parts = [_INTRODUCTION]
@@ -200,12 +200,12 @@ def reference() -> str:
 
 
 def _linked(text: str) -> str:
-    """Turn page paths into links. Descriptions use plain paths because they also appear in the chart's schema."""
+    """Turns page paths into links. Descriptions use plain paths because they also appear in the chart's schema."""
     return re.sub(r"\bdocs/([\w/-]+\.md)", r"[\1](../\1)", text)
 
 
 def common_settings() -> set[str]:
-    """Return the settings listed in docs/deploy/small.md. Destination settings have no section prefix."""
+    """Returns the settings listed in docs/deploy/small.md. Destination settings have no section prefix."""
     return {key for row in table("docs/deploy/small.md", "setting") for key in inline_code(row[0])}
 
 
@@ -223,7 +223,7 @@ def _table(rows: Iterator[Row], section: str) -> str:
 
 
 def _rows(section: Schema, sections: Mapping[str, Schema], prefix: str, above: str) -> Iterator[Row]:
-    """Yield the table rows for a section. `prefix` starts its variable names, and `above` is its dotted path."""
+    """Yields the table rows for a section. `prefix` starts its variable names, and `above` is its dotted path."""
     required = section.get("required", [])
     for key, schema in section["properties"].items():
         # Find a nested section, which may be required, optional, or the item type of a list or mapping.

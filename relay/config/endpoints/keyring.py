@@ -26,7 +26,7 @@ class SealedCredentials(NamedTuple):
 
 
 def decode_key(text: str) -> bytes:
-    """Decode an encryption key from base64 or hexadecimal. Raises ValueError, whose message never includes the key."""
+    """Decodes an encryption key from base64 or hexadecimal. Raises ValueError, whose message never includes the key."""
     try:
         if re.fullmatch(r"[0-9A-Fa-f]{64}", text):
             return bytes.fromhex(text)
@@ -56,7 +56,7 @@ class Keyring:
         self.ids = list(self._ciphers)
 
     def seal(self, name: str, tenant: str, credentials: Credentials) -> SealedCredentials:
-        """Encrypt an endpoint's credentials with the first key."""
+        """Encrypts an endpoint's credentials with the first key."""
         secrets = [(secret.text, secret.until_epoch_s) for secret in credentials.secrets]
         text = json.dumps({"url": credentials.url, "headers": credentials.headers, "secrets": secrets})
         return SealedCredentials(
@@ -64,7 +64,7 @@ class Keyring:
         )
 
     def open(self, name: str, tenant: str, key_id: str, sealed: bytes) -> Credentials:
-        """Decrypt an endpoint's credentials. Raises UnreadableCredentialsError for an unknown key or corrupt data."""
+        """Decrypts an endpoint's credentials. Raises UnreadableCredentialsError for an unknown key or corrupt data."""
         if key_id not in self._ciphers:
             raise UnreadableCredentialsError(
                 f"{name} is encrypted with the key {key_id}, which is not in endpoints.keys; "

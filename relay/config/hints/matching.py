@@ -15,12 +15,12 @@ _DELIVERY_SECTIONS = {"defaults", "destinations", "endpoints"}
 
 
 def suggest_setting(key: str, section: SettingPath, settings: Collection[SettingPath]) -> SettingPath | None:
-    """Return the setting that the unknown `key` in `section` most likely means, or None without a unique match."""
+    """Returns the setting that the unknown `key` in `section` most likely means, or None without a unique match."""
     return next((matches[0] for matches in _candidates(key, section, settings) if len(matches) == 1), None)
 
 
 def _candidates(key: str, section: SettingPath, settings: Collection[SettingPath]) -> Iterator[list[SettingPath]]:
-    """Yield a list of matching settings for each heuristic, starting with the most reliable heuristic."""
+    """Yields a list of matching settings for each heuristic, starting with the most reliable heuristic."""
     below = _descendants(section, settings)
     # The key has a different naming style or unit, or is a flattened path: `maxInFlight`, `deadline_ms`,
     # `retry_max_attempts`.

@@ -13,7 +13,7 @@ from relay.text.typos import suggest_name
 # Cached because YAML aliases can repeat the same mistake thousands of times.
 @functools.lru_cache(maxsize=1024)
 def unknown_key_message(key: str, section: SettingPath, tree: type[BaseModel]) -> str:
-    """Return the error message for an unknown key in `section`."""
+    """Returns the error message for an unknown key in `section`."""
     settings = list_settings(tree)
     if (path := suggest_setting(key, section, settings)) is None:
         return f"unknown key; the keys here are {', '.join(known[-1] for known in settings if known[:-1] == section)}"
@@ -25,7 +25,7 @@ def unknown_key_message(key: str, section: SettingPath, tree: type[BaseModel]) -
 
 
 def variable_hint(name: str, prefix: str, known: Collection[str], tree: type[BaseModel]) -> str:
-    """Return the hint for an unknown variable. `known` includes the variables that the configuration references."""
+    """Returns the hint for an unknown variable. `known` includes the variables that the configuration references."""
     typo = suggest_name(
         f"{prefix}CONFIG" if name.removeprefix(prefix) in {"CONFIG_FILE", "CONFIG_PATH"} else name, known
     )
@@ -48,7 +48,7 @@ def variable_hint(name: str, prefix: str, known: Collection[str], tree: type[Bas
 
 
 def _explanation(given: str, path: SettingPath, tree: type[BaseModel]) -> str:
-    """Describe the setting, and warn if the user's value may need converting."""
+    """Describes the setting, and warns if the user's value may need converting."""
     text, key = setting_summary(path, tree), path[-1]
     if key == "max_attempts":
         return f"{text} The first attempt counts, so 3 retries are 4 attempts."

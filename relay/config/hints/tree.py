@@ -22,7 +22,7 @@ _SUMMARY = re.compile(r".{30,}?\.(?= [A-Z`])")
 
 @functools.cache
 def list_settings(model: type[BaseModel]) -> dict[SettingPath, type[BaseModel]]:
-    """Map the path of every setting to the section class that contains the setting."""
+    """Maps the path of every setting to the section class that contains the setting."""
     settings: dict[SettingPath, type[BaseModel]] = {}
     for key, field in model.model_fields.items():
         settings[key,] = model
@@ -33,7 +33,7 @@ def list_settings(model: type[BaseModel]) -> dict[SettingPath, type[BaseModel]]:
 
 
 def generic_path(path: Sequence[str | int], tree: type[BaseModel]) -> SettingPath:
-    """Return a section's path with `ANY` in place of names and indexes."""
+    """Returns a section's path with `ANY` in place of names and indexes."""
     generic: SettingPath = ()
     for part in map(str, path):
         generic += (part if (*generic, part) in list_settings(tree) else ANY,)
@@ -41,7 +41,7 @@ def generic_path(path: Sequence[str | int], tree: type[BaseModel]) -> SettingPat
 
 
 def setting_summary(path: SettingPath, tree: type[BaseModel]) -> str:
-    """Return the first sentence or two of a setting's description."""
+    """Returns the first sentence or two of a setting's description."""
     owner, key = list_settings(tree)[path], path[-1]
     section = _section_in(owner.model_fields[key].annotation)
     declaring = next(base for base in owner.__mro__ if key in inspect.get_annotations(base))
@@ -58,7 +58,7 @@ def _section_in(annotation: Any) -> type[BaseModel] | None:
 
 @functools.cache
 def _docstrings(module: str) -> dict[tuple[str, str], str]:
-    """Return field docstrings, by (class, field). pydantic could collect them, but would slow every startup."""
+    """Returns field docstrings, by (class, field). pydantic could collect them, but would slow every startup."""
     try:
         source = ast.parse(inspect.getsource(sys.modules[module]))
     except OSError:  # the package was installed without its source files

@@ -39,7 +39,7 @@ class ValidatedRows:
 
 
 def list_error(columns: Sequence[str], rows: int) -> str | None:
-    """Return an error message if the query's columns or row count make the entire result unusable, or else None."""
+    """Returns an error message if the query's columns or row count make the entire result unusable, or else None."""
     if unknown := [column for column in columns if column not in {"name", *_ADDRESS_COLUMNS}]:
         return (
             f"the query returns the column {_format_value(unknown[0])}, but only name, host, port and dbname are "
@@ -62,7 +62,7 @@ def list_error(columns: Sequence[str], rows: int) -> str | None:
 def validate_rows(
     rows: Sequence[Mapping[str, object]], *, hosts: Sequence[str], named: Collection[str]
 ) -> ValidatedRows:
-    """Validate each row. `hosts` is the host allowlist, and `named` contains the names in `databases.named`."""
+    """Validates each row. `hosts` is the host allowlist, and `named` contains the names in `databases.named`."""
     counts = Counter(str(row["name"]) for row in rows)
     valid, errors = [], {}
     for row in rows:
@@ -109,7 +109,7 @@ def _is_plain(text: str) -> bool:
 
 
 def _format_value(text: str) -> str:
-    """Format a value for an error message, but hide a connection string, which may contain a password."""
+    """Formats a value for an error message, but hides a connection string, which may contain a password."""
     if any(marker in text for marker in ("=", "@", "://")):
         return "(not shown: it looks like a connection string)"
     return ascii(text[:_MAX_SHOWN_LENGTH]) + ("…" if len(text) > _MAX_SHOWN_LENGTH else "")

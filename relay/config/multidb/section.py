@@ -76,7 +76,7 @@ class DatabasesSection(Section):
         return bool(self.named) or self.listed.is_present
 
     def connections(self) -> Iterator[tuple[KeyPath, Secret, KeyPath, Secret | None]]:
-        """Yield (DSN key path, DSN, password key path, password) for each connection string in this section."""
+        """Yields (DSN key path, DSN, password key path, password) for each connection string in this section."""
         for name, database in self.named.items():
             yield from _connections(("databases", "named", name), database, dsn="password", listen_dsn="password")
         passwords = {"dsn": "password", "base_dsn": "base_password", "base_listen_dsn": "base_password"}
@@ -92,7 +92,7 @@ def _connections(
 
 
 def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
-    """Return the connection settings of each database in `databases.named`, in configuration order."""
+    """Returns the connection settings of each database in `databases.named`, in configuration order."""
     return {
         name: _with_credentials(common, database.dsn, database.password, database.listen_dsn).bind(
             name, {}, f"databases.named.{name}."
@@ -102,14 +102,14 @@ def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict
 
 
 def control_section(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
-    """Return the connection settings of the database in which the `databases.listed` query runs."""
+    """Returns the connection settings of the database in which the `databases.listed` query runs."""
     return _with_credentials(common, section.dsn, section.password, None).bind("", {}, "databases.listed.")
 
 
 def listed_sections(
     common: DatabaseSection, section: ListedDatabases, rows: Iterable[ListedRow]
 ) -> dict[str, DatabaseSection]:
-    """Return the connection settings of each database that the `databases.listed` query returned in `rows`."""
+    """Returns the connection settings of each database that the `databases.listed` query returned in `rows`."""
     dsn = section.base_dsn or section.dsn
     password = section.base_password or (None if section.base_dsn else section.password)
     return {
@@ -129,7 +129,7 @@ def _with_credentials(
 
 
 def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
-    """Yield a problem for each missing key, unreadable secret or conflicting key in the `databases` section."""
+    """Yields a problem for each missing key, unreadable secret or conflicting key in the `databases` section."""
     if not databases.is_present:
         return
     for key in ("dsn", "listen_dsn"):

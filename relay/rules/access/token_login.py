@@ -69,7 +69,7 @@ class Server:
 
 
 def parse_servers(provider: Provider, dsn_params: Mapping[str, str], defaults: Mapping[str, str]) -> list[Server]:
-    """Return the hosts of a connection string, in order. TLS is required for every host that is not local.
+    """Returns the hosts of a connection string, in order. TLS is required for every host that is not local.
 
     `dsn_params` contains the connection string's parameters, and `defaults` contains libpq's defaults. Raises
     ConfigError if a token cannot be used safely with these settings.
@@ -102,13 +102,13 @@ def parse_servers(provider: Provider, dsn_params: Mapping[str, str], defaults: M
 
 
 def rds_region(host: str) -> str | None:
-    """Return the AWS region in the host name of an RDS instance, cluster or proxy, or None for any other host."""
+    """Returns the AWS region in the host name of an RDS instance, cluster or proxy, or None for any other host."""
     match = _RDS_REGION.fullmatch(_normalize_host(host))
     return match[1] or match[2] if match else None
 
 
 def azure_scope(host: str) -> str:
-    """Return the OAuth scope to request for an Azure database server. Each sovereign cloud has its own scope."""
+    """Returns the OAuth scope to request for an Azure database server. Each sovereign cloud has its own scope."""
     domain = next(
         (suffix for suffix in _SOVEREIGN_AZURE if _normalize_host(host).endswith(f".{suffix}")), "database.windows.net"
     )

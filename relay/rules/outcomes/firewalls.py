@@ -20,7 +20,7 @@ CHALLENGES = (
 
 
 def detect_firewall(headers: Mapping[str, str]) -> str | None:
-    """Return the firewall's name if these response headers indicate a challenge, otherwise None."""
+    """Returns the firewall's name if these response headers indicate a challenge, otherwise None."""
     for header, value, firewall in CHALLENGES:
         if header in headers and value in headers[header].lower().replace(",", " ").split():
             return firewall

@@ -58,7 +58,7 @@ class _Variant(NamedTuple):
 
 
 def attempt_redactions(destination: Destination, result: RequestResult | None = None) -> Iterator[str]:
-    """Yield the strings to redact from an attempt: the destination's credentials and any that the request used."""
+    """Yields the strings to redact from an attempt: the destination's credentials and any that the request used."""
     yield from destination.redactions
     yield from (
         word for _, value in destination.headers for word in value.split() if len(word) >= MIN_CREDENTIAL_LENGTH
@@ -72,7 +72,7 @@ def attempt_redactions(destination: Destination, result: RequestResult | None = 
 
 
 def url_redactions(url: str) -> list[str]:
-    """Return the parts of a secret URL that a receiver may echo: the path with its query, and each long component."""
+    """Returns the parts of a secret URL that a receiver may echo: the path with its query, and each long component."""
     rest = url.partition("://")[2]
     parts = {word for word in re.split("[/?&=]", rest)[1:] if len(word) >= MIN_CREDENTIAL_LENGTH}
     if target := rest.partition("/")[2]:
@@ -81,7 +81,7 @@ def url_redactions(url: str) -> list[str]:
 
 
 def redact(body: bytes, redactions: Iterable[str]) -> bytes:
-    """Replace each credential in `redactions` with `[withheld]`, and return the first 4 KiB of the result.
+    """Replaces each credential in `redactions` with `[withheld]`, and returns the first 4 KiB of the result.
 
     Matching is case-insensitive. A credential is found as plain text, in hexadecimal, or at any offset in base64 data.
     It is also found if it is URL-, JSON- or HTML-escaped, wrapped across lines, split by HTML tags, or truncated.
@@ -120,7 +120,7 @@ def _variants(credential: str) -> Iterator[_Variant]:
 
 
 def _encoded_variants(data: bytes) -> Iterator[_Variant]:
-    """Yield `data` in hexadecimal, and in base64 at each of the three possible offsets within a 3-byte group."""
+    """Yields `data` in hexadecimal, and in base64 at each of the three possible offsets within a 3-byte group."""
     yield _Variant(data.hex().encode())
     for offset in range(3):
         # A base64 character encodes 6 bits, so the first and last characters may also depend on the bytes around
@@ -132,7 +132,7 @@ def _encoded_variants(data: bytes) -> Iterator[_Variant]:
 
 
 def _find_spans(data: bytes, variants: set[_Variant], layers: int) -> list[_Span]:
-    """Return the byte ranges of `data` that match any variant, undoing up to `layers` levels of escaping."""
+    """Returns the byte ranges of `data` that match any variant, undoing up to `layers` levels of escaping."""
     normalized = _normalize(data)
     spans = [
         (max(0, start - variant.before), min(len(data), end + variant.after))
@@ -146,7 +146,7 @@ def _find_spans(data: bytes, variants: set[_Variant], layers: int) -> list[_Span
 
 
 def _find_spans_in_page(page: bytes, variants: set[_Variant]) -> list[_Span]:
-    """Return the byte ranges of `page` that match any variant once markup and whitespace are removed."""
+    """Returns the byte ranges of `page` that match any variant once markup and whitespace are removed."""
     spans = _find_spans(_MARKUP_OR_SPACE.sub(b"", page), variants, _MAX_ESCAPE_LAYERS)
     if not spans:
         return []
@@ -156,7 +156,7 @@ def _find_spans_in_page(page: bytes, variants: set[_Variant]) -> list[_Span]:
 
 
 def _find_matches(data: bytes, text: bytes) -> Iterator[_Span]:
-    """Yield the byte ranges of `data` that match `text` or a sufficiently long prefix of `text`."""
+    """Yields the byte ranges of `data` that match `text` or a sufficiently long prefix of `text`."""
     end = 0
     while (start := data.find(text[:_MIN_PREFIX_AT_END], end)) >= 0:
         # If `text` is repetitive, a full match can begin inside this partial match.
@@ -176,7 +176,7 @@ def _unescape(data: bytes) -> bytes:
 
 
 def _source_spans(data: bytes) -> Iterator[_Span]:
-    """Yield, for each byte of `_unescape(data)`, the byte range of `data` that produced it."""
+    """Yields, for each byte of `_unescape(data)`, the byte range of `data` that produced it."""
     position = 0
     for match in _ESCAPE.finditer(data):
         yield from ((index, index + 1) for index in range(position, match.start()))

@@ -12,7 +12,7 @@ from relay.rules.matching.json_path import format_path
 
 
 def choose_request(entry: RequestTemplate, body: bytes) -> RequestTemplate | RequestError:
-    """Return the template to use for this payload, or a RequestError if `when` cannot be evaluated.
+    """Returns the template to use for this payload, or a RequestError if `when` cannot be evaluated.
 
     The error message never includes a payload value.
     """

@@ -97,7 +97,7 @@ def build_headers(
     traceparent: str | None = None,
     tracestate: str | None = None,
 ) -> list[tuple[str, str]]:
-    """Return the headers of one attempt in the order in which they are sent, except `Host` and `Content-Length`.
+    """Returns the headers of one attempt in the order in which they are sent, except `Host` and `Content-Length`.
 
     `timestamp_s` is the Unix time of the attempt. `traceparent` and `tracestate` come from the attempt's span, if any.
     Raises ValueError if a header cannot be sent; the message includes the header's name but not its value. Database
@@ -145,7 +145,7 @@ def build_headers(
 
 
 def header_error(name: str, value: str) -> str | None:
-    """Return an error message if a destination or job may not set this header, otherwise None.
+    """Returns an error message if a destination or job may not set this header, otherwise None.
 
     The message never includes the value. The rules follow RFC 9110, sections 5.1 and 5.5, except that non-ASCII
     characters (obs-text) are rejected, because receivers decode them inconsistently.
@@ -184,7 +184,7 @@ def valid_tracestate(text: str) -> bool:
 
 
 def suffixed_key(job: Job, suffix: str) -> str:
-    """Return the job's idempotency key with the destination's `key_suffix` appended."""
+    """Returns the job's idempotency key with the destination's `key_suffix` appended."""
     return f"{job.idempotency_key}-{suffix.replace(DATABASE_FIELD, job.database_name)}"
 
 
@@ -204,7 +204,7 @@ def _trace_context(job: Job, traceparent: str | None, tracestate: str | None) ->
 def _custom_headers(
     job: Job, destination: Destination, key: str, timestamp_s: int, *, include_job_headers: bool
 ) -> list[tuple[str, str]]:
-    """Return the HMAC signature headers, then the destination's headers, the job's headers and preset defaults."""
+    """Returns the HMAC signature headers, then the destination's headers, the job's headers and preset defaults."""
     added: list[tuple[str, str]] = []
     for scheme in destination.signatures:
         added += hmac_headers(scheme, key, timestamp_s, job.body)
@@ -235,18 +235,18 @@ def _default_headers(scheme: Signature, topic: str, key: str, existing: list[tup
 
 
 def _structured_string(key: str) -> str:
-    """Return `key` as a quoted Structured Field string (RFC 8941, section 3.3.3)."""
+    """Returns `key` as a quoted Structured Field string (RFC 8941, section 3.3.3)."""
     escaped = key.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
 
 
 def _percent_encode(text: str) -> str:
-    """Return `text` as visible ASCII. `%` is encoded as well, so percent-decoding always restores `text`."""
+    """Returns `text` as visible ASCII. `%` is encoded as well, so percent-decoding always restores `text`."""
     return text if _PLAIN.fullmatch(text) else quote(text, safe=_PLAIN_CHARACTERS)
 
 
 def _reject_unsafe(headers: list[tuple[str, str]]) -> None:
-    """Raise ValueError if a header has a line break or other unsafe character that earlier validation missed."""
+    """Raises ValueError if a header has a line break or other unsafe character that earlier validation missed."""
     if not is_safe("".join(chain.from_iterable(headers))):
         name = next(name for name, value in headers if not is_safe(name + value))
         raise ValueError(f"header {name!r} contains a character that cannot be sent in a header")

@@ -49,7 +49,7 @@ class PathFields(Protocol):
 
 
 def path_error(template: str) -> str | None:
-    """Return an error message if `template` is not a valid `path` for an entry in `requests`, otherwise None."""
+    """Returns an error message if `template` is not a valid `path` for an entry in `requests`, otherwise None."""
     if template and not template.startswith("/"):
         return "must begin with /, since it is appended to the path of url"
     if error := field_error(template):
@@ -64,14 +64,14 @@ def path_error(template: str) -> str | None:
 
 
 def field_error(template: str) -> str | None:
-    """Return an error message if a path or query value has an unknown field."""
+    """Returns an error message if a path or query value has an unknown field."""
     if set(field_names(template)) <= set(_FIELD_NAMES):
         return None
     return "has an unknown field; the fields are {entity_key}, {entity_id}, {tenant} and {database}"
 
 
 def path_with_query(path: str, query: Mapping[str, str]) -> str:
-    """Return one template for `path` and `query`. Parameters are sorted, because Helm does not preserve their order."""
+    """Returns one template for `path` and `query`. Parameters are sorted, because Helm does not keep their order."""
     pairs = [f"{quote(name, safe='')}={_encode_literals(value)}" for name, value in sorted(query.items())]
     return f"{path}?{'&'.join(pairs)}" if pairs else path
 
@@ -82,12 +82,12 @@ def _encode_literals(template: str) -> str:
 
 
 def field_names(template: str) -> list[str]:
-    """Return the names of the fields in a path."""
+    """Returns the names of the fields in a path."""
     return _FIELD.findall(template)
 
 
 def sort_by_precedence(templates: Sequence[RequestTemplate]) -> tuple[RequestTemplate, ...]:
-    """Sort templates for matching: exact topics first, then wildcard patterns from longest to shortest.
+    """Sorts templates for matching: exact topics first, then wildcard patterns from longest to shortest.
 
     The order in the configuration file cannot be used, because Helm sorts mapping keys.
     """
@@ -97,7 +97,7 @@ def sort_by_precedence(templates: Sequence[RequestTemplate]) -> tuple[RequestTem
 
 
 def find_template(templates: Sequence[RequestTemplate], topic: str) -> RequestTemplate:
-    """Return the request template for a topic. `templates` must be sorted by `sort_by_precedence`.
+    """Returns the request template for a topic. `templates` must be sorted by `sort_by_precedence`.
 
     A ping (test delivery) never uses a wildcard template, whose request could delete or overwrite data. It does not use
     the default POST either, which could add a document to a collection.
@@ -108,9 +108,9 @@ def find_template(templates: Sequence[RequestTemplate], topic: str) -> RequestTe
 
 
 def render_path(template: RequestTemplate, job: PathFields, database: str) -> RequestTemplate | RequestError:
-    """Return the template with the job's values substituted into its path.
+    """Returns the template with the job's values substituted into its path.
 
-    Return a RequestError if a value is missing or unsafe. The error message never includes the value.
+    Returns a RequestError if a value is missing or unsafe. The error message never includes the value.
     """
     values = path_values(job, database)
     parts = _FIELD.split(template.path)
@@ -125,7 +125,7 @@ def render_path(template: RequestTemplate, job: PathFields, database: str) -> Re
 
 
 def path_values(job: PathFields, database: str) -> dict[str, str | None]:
-    """Return the job's value for each path template field, with None for missing values."""
+    """Returns the job's value for each path template field, with None for missing values."""
     _, colon, entity_id = (job.entity_key or "").partition(":")
     return {
         "entity_key": job.entity_key,
@@ -136,7 +136,7 @@ def path_values(job: PathFields, database: str) -> dict[str, str | None]:
 
 
 def append_path(url: str, path: str) -> str:
-    """Append the path and query string in `path` to those of `url`, which is a full URL or an HTTP request target."""
+    """Appends the path and query string in `path` to those of `url`, which is a full URL or an HTTP request target."""
     if not path:
         return url
     base, separator, query = url.partition("?")

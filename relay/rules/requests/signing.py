@@ -17,7 +17,7 @@ _FIELDS = ("body", "timestamp", "id")
 
 
 def signing_key(text: str, endpoint_id: str) -> bytes | PrivateKey:
-    """Parse a signing key: `whsec_…` for HMAC, or `whsk_…` for ed25519.
+    """Parses a signing key: `whsec_…` for HMAC, or `whsk_…` for ed25519.
 
     With ed25519, `endpoint_id` is included in the signed content. Raises ValueError if the key is invalid. The message
     never includes the key.
@@ -30,7 +30,7 @@ def signing_key(text: str, endpoint_id: str) -> bytes | PrivateKey:
 
 
 def secret_bytes(text: str) -> bytes:
-    """Decode `whsec_<base64 of 24 to 64 bytes>`. Base64 padding is optional, as it is in receiver libraries.
+    """Decodes `whsec_<base64 of 24 to 64 bytes>`. Base64 padding is optional, as it is in receiver libraries.
 
     Raises ValueError if the secret is invalid. The message never includes the secret.
     """
@@ -48,7 +48,7 @@ def secret_bytes(text: str) -> bytes:
 
 
 def endpoint_key(text: str) -> bytes:
-    """Return the HMAC key for a customer endpoint's secret.
+    """Returns the HMAC key for a customer endpoint's secret.
 
     A secret that was imported from another webhook service may lack the `whsec_` prefix, and is then used verbatim.
     Raises ValueError if the secret is invalid. The message never includes the secret.
@@ -65,12 +65,12 @@ def endpoint_key(text: str) -> bytes:
 
 
 def public_key(key: PrivateKey) -> str:
-    """Return the public key that receivers verify with, as `whpk_…`."""
+    """Returns the public key that receivers verify with, as `whpk_…`."""
     return "whpk_" + _encode_base64(key.secret[32:])
 
 
 def signature(keys: Sequence[bytes | PrivateKey], id_: str, timestamp_s: int, body: bytes) -> str:
-    """Return the value of `webhook-signature`: the signatures of all keys, separated by spaces.
+    """Returns the value of `webhook-signature`: the signatures of all keys, separated by spaces.
 
     `id_` is the webhook-id as sent, `timestamp_s` the time of the attempt in whole seconds since 1970, and `body` the
     exact bytes that are sent.
@@ -80,7 +80,7 @@ def signature(keys: Sequence[bytes | PrivateKey], id_: str, timestamp_s: int, bo
 
 
 def hmac_headers(scheme: Signature, id_: str, timestamp_s: int, body: bytes) -> Iterator[tuple[str, str]]:
-    """Yield the timestamp header and the signature header of a custom HMAC scheme, if the scheme defines them."""
+    """Yields the timestamp header and the signature header of a custom HMAC scheme, if the scheme defines them."""
     if scheme.header is None:
         return
     if scheme.timestamp_header is not None:
@@ -93,7 +93,7 @@ def hmac_headers(scheme: Signature, id_: str, timestamp_s: int, body: bytes) -> 
 
 
 def template_error(template: str, fields: Sequence[str] = _FIELDS) -> str | None:
-    """Return an error message if `template` uses a field that is not in `fields`. The message omits the template."""
+    """Returns an error message if `template` uses a field that is not in `fields`. The message omits the template."""
     if set(_FIELD.findall(template)) <= set(fields):
         return None
     return f"has an unknown field; the fields here are {', '.join(f'{{{field}}}' for field in fields)}"
@@ -128,12 +128,12 @@ def _sign_hmac(key: bytes, signed: bytes) -> str:
 
 @functools.lru_cache(maxsize=1024)
 def _hmac_prototype(key: bytes) -> hmac.HMAC:
-    """Return a cached HMAC object for callers to copy. Copying skips OpenSSL's algorithm lookup and key hashing."""
+    """Returns a cached HMAC object for callers to copy. Copying skips OpenSSL's algorithm lookup and key hashing."""
     return hmac.new(key, digestmod="sha256")
 
 
 def _sign_ed25519(key: PrivateKey, signed: bytes) -> str:
-    """Return ed25519 signatures in the `v2a` and older `v1a` formats, because many receivers support only `v1a`."""
+    """Returns ed25519 signatures in the `v2a` and older `v1a` formats, because many receivers support only `v1a`."""
     from nacl.bindings import crypto_sign  # noqa: PLC0415 - optional dependency
 
     digest = hashlib.sha256(f"{key.endpoint_id}.".encode() + signed).digest()

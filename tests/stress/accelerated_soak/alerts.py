@@ -40,8 +40,9 @@ def fired_alerts(recording: Recording, until_s: float) -> list[Alert]:
 
 
 def _firing(recording: Recording, minutes: int) -> Iterator[tuple[int, dict[str, str]]]:
-    """Yield (minute, labels) for each firing alert. promtool prints only unexpected results, so the generated rule test
-    expects no alerts.
+    """Yields (minute, labels) for each firing alert.
+
+    promtool prints only unexpected results, so the generated rule test expects no alerts.
     """
     test = {
         "interval": "1m",
@@ -59,7 +60,7 @@ def _firing(recording: Recording, minutes: int) -> Iterator[tuple[int, dict[str,
 
 
 def _series(recording: Recording, minutes: int) -> list[dict[str, str]]:
-    """Return the series that the rules read.
+    """Returns the series that the rules read.
 
     A missed scrape leaves a gap, and a series goes stale after its replica's last scrape.
     """

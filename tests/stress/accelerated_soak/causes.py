@@ -45,7 +45,7 @@ class Cause:
 
 
 def scripted_causes(ended_s: Mapping[str, float], imported_s: float) -> list[Cause]:
-    """Return the scripted causes, given the end time of each operator step and the time the import finished."""
+    """Returns the scripted causes, given the end time of each operator step and the time the import finished."""
     began_s = {each.name: each.at_s for each in script.STEPS}
 
     def ended(step: str) -> float:
@@ -79,7 +79,7 @@ def dead_letter_cause(destination: str, at_s: float) -> Cause:
 
 
 def stall_cause(from_s: float, until_s: float) -> Cause:
-    """Return the cause for a machine stall. A short stall explains only replica alerts; a long one explains all."""
+    """Returns the cause for a machine stall. A short stall explains only replica alerts; a long one explains all."""
     of_replicas, is_long = ["RelayLeasesLost", "RelayNoProgress"], until_s - from_s >= _LONG_STALL_S
     return Cause("the machine stalled", "", from_s, until_s + _RANGE_S, may=of_replicas, excuses_all=is_long)
 
@@ -94,7 +94,7 @@ def evaluation_times(from_s: float, until_s: float) -> range:
 
 
 def find_cause(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
-    """Return the cause at the start of the alert, or None if any minute of the alert has no cause."""
+    """Returns the cause at the start of the alert, or None if any minute of the alert has no cause."""
     found = [
         next((each for each in causes if each.allows(alert.name, alert.destination, at_s)), None)
         for at_s in evaluation_times(alert.from_s, alert.until_s)
@@ -103,7 +103,7 @@ def find_cause(alert: Alert, causes: Sequence[Cause]) -> Cause | None:
 
 
 def find_missing_alerts(alerts: Sequence[Alert], causes: Sequence[Cause], end_s: float) -> Iterator[str]:
-    """Yield a message for each required alert that did not fire continuously before `end_s`."""
+    """Yields a message for each required alert that did not fire continuously before `end_s`."""
     for cause in causes:
         for name, after_min in cause.must.items():
             silent = set(evaluation_times(cause.from_s + after_min * MINUTE, min(cause.until_s, end_s) - MINUTE))

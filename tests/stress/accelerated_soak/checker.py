@@ -56,7 +56,7 @@ class RecordingChecker:
         return [fault for check in checks for fault in check()]
 
     def excused_share(self) -> float:
-        """Return the fraction of the run in which long stalls exempt all alerts and delays."""
+        """Returns the fraction of the run in which long stalls exempt all alerts and delays."""
         return statistics.fmean(
             causes.is_exempt(at_s, self._causes) for at_s in causes.evaluation_times(0, self._end_s)
         )
@@ -74,7 +74,7 @@ class RecordingChecker:
         yield from (f"a replica has logged {name}" for name in _BUGS & logged.keys())
 
     def _promises(self) -> Iterator[str]:
-        """Check the delivery guarantees, identifying jobs by commit order.
+        """Checks the delivery guarantees, identifying jobs by commit order.
 
         Abandoned requests are exempt from ordering, because a stalled receiver reads them late.
         """
@@ -144,7 +144,7 @@ class RecordingChecker:
         yield from causes.find_missing_alerts(fired, self._causes, self._end_s)
 
     def _alarms(self) -> Iterator[str]:
-        """Check that findings and events report a destination as failing only when the matching alert is allowed."""
+        """Checks that findings and events report a destination as failing only when the matching alert is allowed."""
         alarms = [
             ("an event", each.destination, each.at_s)
             for each in self._read("events")
@@ -169,13 +169,13 @@ class RecordingChecker:
             yield "done jobs were not kept for one day"
 
     def _to_keep(self, at_s: float) -> int:
-        """Return how many jobs retention should keep at `at_s`: those waiting or delivered within the last day."""
+        """Returns how many jobs retention should keep at `at_s`: those waiting or delivered within the last day."""
         jobs = [job for job, committed_s in self._committed_s.items() if committed_s <= at_s]
         events = sum(at_s - DAY < each.at_s <= at_s for each in self._read("events"))
         return events + sum(self._accepted_s.get(job, at_s) > at_s - DAY for job in jobs)
 
     def _growth(self) -> Iterator[str]:
-        """Check for growth by comparing hours 42 to 48 with hours 30 to 36, when retention has deleted the import."""
+        """Checks for growth by comparing hours 42 to 48 with hours 30 to 36, when retention has deleted the import."""
         readings = defaultdict(list)
         for each in self._read("processes"):
             readings["memory", "of a replica in KiB"].append((each.at_s, each.kib))

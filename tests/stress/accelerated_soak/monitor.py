@@ -63,7 +63,7 @@ class Monitor:
             self._recording.add("status", text=text)
 
     async def _get(self, port: int, path: str) -> str | None:
-        """Return the response body, or None if a stall or rollout fails the request.
+        """Returns the response body, or None if a stall or rollout fails the request.
 
         The checker requires most to succeed.
         """
@@ -84,7 +84,7 @@ class Monitor:
             self._recording.add("tables", **await (await cursor.execute(_TABLES)).fetchone())
 
     async def processes(self) -> None:
-        """Record each replica's resource use. `starved_s` is its total real time spent waiting for a CPU."""
+        """Records each replica's resource use. `starved_s` is its total real time spent waiting for a CPU."""
         for replica in self._replicas.serving.values():
             folder = Path(f"/proc/{replica.process.pid}")
             self._recording.add(

@@ -20,7 +20,7 @@ class Replicas:
         self.serving: dict[int, Replica] = {}
 
     async def add(self) -> None:
-        """Start a replica, retrying if it exits during startup because the database seems unresponsive."""
+        """Starts a replica, retrying if it exits during startup because the database seems unresponsive."""
         name, port = f"r{next(self._numbers)}", free_port()
         self._installation.environment["RELAY_WEB_PORT"] = str(port)
         while True:

@@ -42,7 +42,7 @@ STEPS = (
 
 
 def build_scenarios(seed: int) -> dict[str, FailureScenario]:
-    """Return the traffic and failures of each receiver.
+    """Returns the traffic and failures of each receiver.
 
     `gateway` requires an OAuth token, `reports` gets its jobs from timers, and `search` starts with a bulk import.
     """

@@ -11,7 +11,7 @@ from tests.stress.accelerated_soak.script import MINUTE, SPEED
 
 
 def find_stalls(recording: Recording) -> list[tuple[float, float]]:
-    """Return the periods in which the receivers or database stalled, or a replica mostly waited for a CPU."""
+    """Returns the periods in which the receivers or database stalled, or a replica mostly waited for a CPU."""
     joined = []
     for from_s, until_s in sorted(_moments(recording)):
         if joined and from_s <= joined[-1][1]:

@@ -50,7 +50,7 @@ class Case:
 
     @contextlib.asynccontextmanager
     async def served(self, installation, url):
-        """Deliver to `url` while the context is open, using replicas or consecutive `--until-idle` runs."""
+        """Delivers to `url` while the context is open, using replicas or consecutive `--until-idle` runs."""
         await self._configure(installation, url)
         if self.mode != "runs":
             await asyncio.gather(*(installation.start(f"replica-{number}") for number in range(self.replicas)))

@@ -61,7 +61,7 @@ def steady():
 
 
 def for_each(cases, *short):
-    """Parametrize a test over `cases`. A short run includes only the cases whose titles are in `short`."""
+    """Parametrizes a test over `cases`. A short run includes only the cases whose titles are in `short`."""
     titled = {str(case): case for case in cases}
     return pytest.mark.parametrize("case", long_except(titled.values(), *(titled[each] for each in short)), ids=str)
 
@@ -72,7 +72,7 @@ def shown(figures):
 
 @pytest.fixture(scope="module")
 def measure(sandbox, postgres, template):
-    """Return a function that runs a case in its own database and returns the measurements."""
+    """Returns a function that runs a case in its own database and returns the measurements."""
     room, numbers = asyncio.Semaphore(AT_ONCE), itertools.count()
 
     async def measure(case):
@@ -90,7 +90,7 @@ def measure(sandbox, postgres, template):
 
 @pytest.fixture(scope="module")
 async def together(request, measure):
-    """Run the cases of all selected tests that use this fixture concurrently, and return each case's finished task."""
+    """Runs the cases of all selected tests that use this fixture concurrently, and returns their finished tasks."""
     chosen = [item for item in request.session.items if item.path == request.path and "together" in item.fixturenames]
     cases = [item.callspec.params["case"] for item in chosen]
     tasks = {case: asyncio.create_task(measure(case)) for case in cases}

@@ -14,7 +14,7 @@ MOST_TIMES_ONE = {3: 1.3, 6: 1.6}
 
 
 async def statements(replicas: int, commit_ms: int, seconds: float) -> dict[int, float]:
-    """Return the statements per job at each rate, excluding the statements that idle replicas run anyway."""
+    """Returns the statements per job at each rate, excluding the statements that idle replicas run anyway."""
     async with start_side(RELAY, commit_ms, replicas) as side:
         idle_per_s = (await measure_idle_cost(side, seconds)).statements / 60
         turns = {per_s: await run_round(side, per_s, seconds) for per_s in RATES_PER_S}

@@ -9,7 +9,7 @@ from tests.support.scenario import Length
 
 
 def _param(case: Case) -> object:
-    """Wrap a case as a pytest param.
+    """Wraps a case as a pytest param.
 
     A short run covers every variant, but only the extremes of commit latency and producer count.
     """

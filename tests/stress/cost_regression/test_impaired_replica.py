@@ -55,7 +55,7 @@ async def produce(connection: Connection, destinations: Sequence[str], jobs: int
 
 
 async def first_attempts(receiver: Receiver, ids: set[int]) -> Counter[str]:
-    """Wait for these jobs to arrive, and return the number of first attempts per request path."""
+    """Waits for these jobs to arrive, and returns the number of first attempts per request path."""
     await eventually(lambda: ids <= {each.sequence for each in receiver.arrivals})
     paths = {each.sequence: each.path for each in reversed(receiver.arrivals)}
     return Counter(paths[id_] for id_ in ids)

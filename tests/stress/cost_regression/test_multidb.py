@@ -11,7 +11,7 @@ from tests.support.scenario import Length
 
 
 async def measured(length: Length, *parts: str) -> Figures:
-    """Run the given benchmark parts, and assert that they report no errors and use at most 250 MiB per replica."""
+    """Runs the given benchmark parts, and asserts that they report no errors and use at most 250 MiB per replica."""
     figures = await measure(length=length, only=parts)
     assert figures["faults"] == []
     assert figures["memory"] <= 250

@@ -45,7 +45,7 @@ async def test_no_job_is_lost_when_the_job_tablespace_is_full(disk: Path, traffi
 
 
 async def backlog(traffic: Traffic) -> None:
-    """Insert 500 jobs per destination."""
+    """Inserts 500 jobs per destination."""
     async with connected(traffic.dsn) as connection:
         await connection.execute(
             b"INSERT INTO outbox.job (topic, payload) SELECT 'event', '{}' FROM generate_series(1, 500)"
@@ -77,14 +77,14 @@ async def test_no_job_is_lost_when_the_wal_disk_is_full(disk: Path, traffic: Tra
 
 
 async def switched(traffic: Traffic) -> None:
-    """Switch to new WAL segments until the server fails."""
+    """Switches to new WAL segments until the server fails."""
     async with connected(traffic.dsn) as connection:
         while True:
             await connection.execute(b"SELECT pg_logical_emit_message(false, 'fault', ''), pg_switch_wal()")
 
 
 def fill(file: Path) -> None:
-    """Write to `file` until the disk is full."""
+    """Writes to `file` until the disk is full."""
     with file.open("wb", buffering=0) as ballast:
         try:
             while ballast.write(b"\0" * 8192):

@@ -37,7 +37,7 @@ SELECT sum(attempts - 1) = (SELECT count(*) FROM outbox.attempt WHERE error_clas
 
 
 def memory(replica: Replica) -> tuple[int, int]:
-    """Return the replica's virtual size (which RLIMIT_AS limits) and resident size, in bytes."""
+    """Returns the replica's virtual size (which RLIMIT_AS limits) and resident size, in bytes."""
     size, resident, *_ = map(int, Path(f"/proc/{replica.process.pid}/statm").read_text().split())
     return size * resource.getpagesize(), resident * resource.getpagesize()
 
@@ -50,7 +50,7 @@ def memory_limit(limit_mib: int) -> str:
 
 
 async def kill_at_the_limit(replica: Replica) -> None:
-    """Kill the replica as soon as it exceeds LIMIT_MIB, like the OOM killer in a container."""
+    """Kills the replica as soon as it exceeds LIMIT_MIB, like the OOM killer in a container."""
     await eventually(lambda: memory(replica)[1] > LIMIT_MIB * MIB, "the limit", within_s=30, every_s=0.005)
     await replica.kill()
 

@@ -30,7 +30,7 @@ FAULTS: list[tuple[str, float, Fault]] = [
 
 
 def faults(short: str) -> pytest.MarkDecorator:
-    """Parametrize a test over FAULTS. A short run includes only the fault named `short`."""
+    """Parametrizes a test over FAULTS. A short run includes only the fault named `short`."""
     params = [
         pytest.param(lasts_s, fault, id=name, marks=() if name == short else pytest.mark.long)
         for name, lasts_s, fault in FAULTS
@@ -47,7 +47,7 @@ BEFORE_TRANSACTION_TIMEOUT = {"14", "15", "16"}
 async def survives(
     fault: AbstractContextManager[None], lasts_s: float, traffic: Traffic, report, within_s: float, **how: bool
 ) -> None:
-    """Inject `fault` for `lasts_s`, then assert that delivery resumes within `within_s` and that no job is lost."""
+    """Injects `fault` for `lasts_s`, then asserts that delivery resumes within `within_s` and that no job is lost."""
     await traffic.flows()
     with fault:
         await asyncio.sleep(lasts_s)

@@ -22,7 +22,7 @@ _RELAYS = b"SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'relay 
 
 
 async def postmaster_killed(traffic: Traffic) -> None:
-    """Kill the postmaster, and restart it once its child processes have exited."""
+    """Kills the postmaster, and restarts it once its child processes have exited."""
     server = traffic.server
     assert server.pid is not None
     os.kill(server.pid, signal.SIGKILL)
@@ -31,7 +31,7 @@ async def postmaster_killed(traffic: Traffic) -> None:
 
 
 async def backend_killed(traffic: Traffic) -> None:
-    """Kill one backend, which makes PostgreSQL terminate all sessions and run crash recovery."""
+    """Kills one backend, which makes PostgreSQL terminate all sessions and run crash recovery."""
     async with connected(traffic.dsn) as connection:
         [[pid], *_] = await (await connection.execute(_RELAYS)).fetchall()
         os.kill(pid, signal.SIGKILL)
@@ -41,7 +41,7 @@ async def backend_killed(traffic: Traffic) -> None:
 
 
 async def answers(traffic: Traffic) -> bool:
-    """Return whether the database accepts connections."""
+    """Returns whether the database accepts connections."""
     try:
         async with connected(traffic.dsn):
             return True
@@ -50,12 +50,12 @@ async def answers(traffic: Traffic) -> bool:
 
 
 async def stopped_for_longer_than_a_lease(traffic: Traffic) -> None:
-    """Freeze all server processes. The kernel still acknowledges TCP packets."""
+    """Freezes all server processes. The kernel still acknowledges TCP packets."""
     await outages.silent(traffic.server, LEASE_S + 3)
 
 
 async def demoted(traffic: Traffic) -> None:
-    """Restart the server as a read-only standby, then promote it."""
+    """Restarts the server as a read-only standby, then promotes it."""
     await asyncio.to_thread(traffic.server.stop)
     await asyncio.to_thread(traffic.server.start, standby=True)
     await traffic.says("database_away")
@@ -65,7 +65,7 @@ async def demoted(traffic: Traffic) -> None:
 
 
 async def out_of_connections(traffic: Traffic) -> None:
-    """Terminate the relay's connections and temporarily reject new ones."""
+    """Terminates the relay's connections and temporarily reject new ones."""
     async with connected(traffic.dsn) as connection:
         await connection.execute(b"ALTER ROLE relay_faults CONNECTION LIMIT 0")
         await connection.execute(b"SELECT pg_terminate_backend(pid) FROM (" + _RELAYS + b") relays")
@@ -83,14 +83,14 @@ async def reindexed(traffic: Traffic) -> None:
 
 
 async def locked_for_five_seconds(traffic: Traffic) -> None:
-    """Hold an exclusive lock on the job table, like a migration that rewrites it."""
+    """Holds an exclusive lock on the job table, like a migration that rewrites it."""
     async with await AsyncConnection.connect(traffic.dsn) as connection:
         await connection.execute(b"LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         await asyncio.sleep(5)
 
 
 async def maintained(traffic: Traffic, statement: bytes) -> None:
-    """Run a maintenance statement that blocks other sessions, 10 times in a row."""
+    """Runs a maintenance statement that blocks other sessions, 10 times in a row."""
     async with connected(traffic.dsn) as connection:
         for _ in range(10):
             await connection.execute(statement)
@@ -98,7 +98,7 @@ async def maintained(traffic: Traffic, statement: bytes) -> None:
 
 
 async def dumped(traffic: Traffic) -> None:
-    """Run pg_dump three times during traffic."""
+    """Runs pg_dump three times during traffic."""
     for _ in range(3):
         argv = (str(traffic.server.binaries / "pg_dump"), "--schema=outbox", traffic.dsn)
         dump = await asyncio.create_subprocess_exec(*argv, stdout=asyncio.subprocess.DEVNULL)

@@ -139,7 +139,7 @@ async def test_hanging_dns_resolver_delays_only_destinations_that_need_it(
 
 
 def fakes_time() -> str:
-    """Return the path of libfaketime."""
+    """Returns the path of libfaketime."""
     libraries = [*Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")]
     assert libraries, "no libfaketimeMT.so.1; Debian: apt-get install faketime"
     return str(libraries[0])
@@ -194,7 +194,7 @@ async def test_unwritable_log_does_not_block_delivery(
 
 @contextmanager
 def collector(trouble: Literal["hangs", "is gone"]) -> Iterator[socket.socket]:
-    """Yield a fake OpenTelemetry collector that either accepts connections and never responds, or refuses them."""
+    """Yields a fake OpenTelemetry collector that either accepts connections and never responds, or refuses them."""
     with socket.socket() as listener:
         listener.settimeout(0)
         listener.bind(("127.0.0.1", 0))

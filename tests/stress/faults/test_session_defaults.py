@@ -49,7 +49,7 @@ async def test_relay_works_with_unfavorable_role_defaults(sandbox: Sandbox, serv
 
 
 async def locked_for_a_second(traffic: Traffic) -> None:
-    """Lock the job table for longer than the role's statement timeout, but shorter than the relay's."""
+    """Locks the job table for longer than the role's statement timeout, but shorter than the relay's."""
     async with await AsyncConnection.connect(traffic.dsn) as connection:
         await connection.execute(b"LOCK TABLE outbox.job IN ACCESS EXCLUSIVE MODE")
         await asyncio.sleep(1)
@@ -73,7 +73,7 @@ async def test_migrate_rejects_a_sql_ascii_database_and_creates_nothing(server: 
 
 
 async def encoded(server: Postgres, encoding: str) -> str:
-    """Create an empty database with this encoding and return its DSN."""
+    """Creates an empty database with this encoding and returns its DSN."""
     async with await AsyncConnection.connect(server.dsn(), autocommit=True) as connection:
         await connection.execute(f"CREATE DATABASE faults TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'".encode())
     return server.dsn("faults")

@@ -61,11 +61,11 @@ class Seen:
     phases: Phases
 
     def limited(self, destination: str) -> list[Arrival]:
-        """Return the requests to `destination` that started before the limits were lifted."""
+        """Returns the requests to `destination` that started before the limits were lifted."""
         return [each for each in self.arrivals if each.path == f"/{destination}" and each.started < self.phases.ended_s]
 
     def is_late(self, arrival: Arrival) -> bool:
-        """Return whether the frozen replica may have started this request before the freeze and sent it on resuming."""
+        """Whether the frozen replica may have started this request before the freeze and sent it on resuming."""
         return arrival.headers["Replica"] == "replica-2" and 0 <= arrival.started - self.phases.continued_s < 1
 
 
@@ -76,7 +76,7 @@ async def answer(arrival: Arrival) -> web.StreamResponse:
 
 
 def configure(installation: Installation, receiver: Receiver, *, limited: bool) -> None:
-    """Write the configuration with or without the fleet limits. Each replica sends its name in a header."""
+    """Writes the configuration with or without the fleet limits. Each replica sends its name in a header."""
     name: dict[str, object] = {"headers": {"Replica": {"env": "RELAY_REPLICA_NAME"}}}
     installation.configure(
         {
@@ -89,7 +89,7 @@ def configure(installation: Installation, receiver: Receiver, *, limited: bool) 
 
 
 async def scale(installation: Installation, length: Length) -> tuple[Replica, Phases]:
-    """Scale from 1 replica to 8 and back, and return the remaining replica and the phases.
+    """Scales from 1 replica to 8 and back, and returns the remaining replica and the phases.
 
     A short run has only one stable phase.
     """

@@ -123,7 +123,7 @@ async def _endpoint_of_acme(dsn: str) -> str:
 
 
 async def _clients(stack: AsyncExitStack, dsn: str) -> tuple[httpx.AsyncClient, httpx.AsyncClient, str]:
-    """Seed the outbox, and return an admin API client, a logged-in admin browser, and the browser's form token."""
+    """Seeds the outbox, and returns an admin API client, a logged-in admin browser, and the browser's form token."""
     found = await stack.enter_async_context(site(dsn, endpoints=_POLICY))
     async with connected(dsn) as connection:
         await seed(connection)

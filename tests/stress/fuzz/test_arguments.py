@@ -47,7 +47,7 @@ _environment = st.one_of(*[st.just({})] * 5, st.fixed_dictionaries({"RELAY_DATAB
 
 @st.composite
 def _line(draw: st.DrawFn) -> list[str]:
-    """Generate a command with its arguments and some of its options, and occasionally an unknown argument."""
+    """Generates a command with its arguments and some of its options, and occasionally an unknown argument."""
     verb = draw(st.sampled_from(sorted(_VERBS)))
     words = list(verb)
     for parameter in _VERBS[verb].params:

@@ -85,7 +85,7 @@ _tree = st.fixed_dictionaries(
 
 @st.composite
 def _mangled(draw: st.DrawFn) -> bytes:
-    """Generate the example configuration with random parts replaced."""
+    """Generates the example configuration with random parts replaced."""
     text = _EXAMPLE[draw(st.sampled_from([0, 0, 200])) :]
     for _ in range(draw(st.integers(1, 4))):
         place = draw(st.integers(0, len(text)))
@@ -111,7 +111,7 @@ _ALIASES = [
 
 @st.composite
 def _marked(draw: st.DrawFn) -> bytes:
-    """Generate a mix of YAML syntax fragments and a secret, in one of the encodings that editors use."""
+    """Generates a mix of YAML syntax fragments and a secret, in one of the encodings that editors use."""
     few = st.lists(st.sampled_from([*_MARKS, SECRET, "database: ", "dsn: ", "\n", "\n  ", "a: "]) | texts, max_size=9)
     text = draw(st.sampled_from(["", "a: &a 1\n", "log:\n  level: ", *_ALIASES])) + "".join(draw(few))
     encoding = draw(
@@ -168,7 +168,7 @@ def _use(settings: Settings) -> None:
 
 
 def _explained(text: str) -> None:
-    """Assert that each error line gives a location and a reason, and shows no secret."""
+    """Asserts that each error line gives a location and a reason, and shows no secret."""
     assert SECRET not in text
     text.encode()
     for line in text.split("\n"):

@@ -29,7 +29,7 @@ class Player:
         self.open = 0
 
     async def serve(self, connection: Connection) -> None:
-        """Handle the requests of one connection."""
+        """Handles the requests of one connection."""
         self.open += 1
         try:
             # Without TCP_NODELAY, the kernel may delay a chunk until the next request.

@@ -28,7 +28,7 @@ def hanging() -> Responder:
 
 @pytest.fixture
 async def connect(hanging: Responder) -> AsyncIterator[Connect]:
-    """Yield a function that opens a blocking TLS socket to the receiver.
+    """Yields a function that opens a blocking TLS socket to the receiver.
 
     Blocking sockets stall the receiver while the test uses them, and TLS is the slowest case for detecting a close.
     """

@@ -123,7 +123,7 @@ def test_request_to_a_replaced_url_is_a_violation_once_the_reload_time_bound_has
 
 
 def inspected(findings, *, jobs=3, at_s=30, tried=True):
-    """Return the oracle's result for jobs that wait out a receiver outage while the status shows `findings`."""
+    """Returns the oracle's result for jobs that wait out a receiver outage while the status shows `findings`."""
     waiting = [ExpectedJob("north", "down", id_, 0.0, BOUND_S) for id_ in range(jobs)]
     incident = Exemption(0, 100, destination="down", incident="down")
     by_database = {} if findings is None else {"north": findings}

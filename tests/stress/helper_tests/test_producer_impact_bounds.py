@@ -10,7 +10,7 @@ from tests.stress.producer_impact.monitor import read_log
 
 
 def logged(waiter: str, lock: str, holder: str, ms: float) -> list[str]:
-    """Return the violations for a PostgreSQL log that contains a single lock wait."""
+    """Returns the violations for a PostgreSQL log that contains a single lock wait."""
     own = {"pid": 2, "application_name": waiter}
     entries = [
         {"pid": 1, "message": f"connection authorized: user=a database=b application_name={holder}"},

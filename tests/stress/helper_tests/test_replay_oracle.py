@@ -9,7 +9,7 @@ LIVE = 100
 
 
 def requests(*numbers: int, attempt: int = 1) -> list[Request]:
-    """Return requests for one entity in the given order. Numbers below LIVE are replayed jobs; the rest are live."""
+    """Returns requests for one entity in the given order. Numbers below LIVE are replayed jobs; the rest are live."""
     usual = {"Relay-Entity-Key": "e", "Relay-Attempt": str(attempt)}
     replayed = {**usual, "Relay-Redrive": "true"}
     return from_arrivals(

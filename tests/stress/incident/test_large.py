@@ -17,7 +17,7 @@ _END = "SELECT max(finished_at) FROM outbox.job WHERE destination = 'billing'"
 
 
 async def show(it: Incident, report: Report) -> datetime:
-    """Report the `relay status` output next to the true values, and return the predicted end of the drain."""
+    """Reports the `relay status` output next to the true values, and returns the predicted end of the drain."""
     text, status = await it.relay("status"), json.loads(await it.relay("status --json"))
     at, outlook = datetime.fromisoformat(status["counted_at"]), billing_status(status)["outlook"]
     jobs, late_s = await it.then(at)
@@ -27,7 +27,7 @@ async def show(it: Incident, report: Report) -> datetime:
 
 
 async def drain(it: Incident, report: Report) -> None:
-    """Resume the destination, and check the reported numbers until its backlog is drained."""
+    """Resumes the destination, and checks the reported numbers until its backlog is drained."""
     await it.check_every_number()
     await it.check_searches()
     await it.relay("resume billing")

@@ -74,12 +74,12 @@ class Histories:
             self.faults.setdefault(name, []).extend(faults)
 
     def first_moves(self, failed: Iterable[str]) -> str:
-        """Format the moves of the first history in `failed`."""
+        """Formats the moves of the first history in `failed`."""
         name = next(iter(failed))
         return "\n".join([f"the moves of {name}:", *self.moves[name]])
 
     def __str__(self) -> str:
-        """Summarize the pause counts and tallies."""
+        """Summarizes the pause counts and tallies."""
         stops = (f"{self.stops[point.name]:8} paused at {point.name}" for point in STOP_POINTS)
         return "\n".join([*stops, ", ".join(f"{times} {name}" for name, times in self.tally.items())])
 

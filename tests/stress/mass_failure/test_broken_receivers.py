@@ -24,7 +24,7 @@ ALL_TRIED = "SELECT count(DISTINCT destination) = %s FROM outbox.job WHERE claim
 
 @pytest.fixture(scope="module")
 def _enough_files():
-    """Raise the open file limit, because this process holds the receiver end of both replicas' connections."""
+    """Raises the open file limit, because this process holds the receiver end of both replicas' connections."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard < 2 * ENOUGH_FILES:
         external_tools.skip_or_fail(

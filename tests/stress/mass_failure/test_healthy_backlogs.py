@@ -52,7 +52,7 @@ class Crowd:
         await eventually(lambda: len(self.positions) >= jobs, within_s=_PATIENCE_S)
 
     async def overtaking(self, ids: Collection[int]) -> int:
-        """Wait for all of `ids`, and return how many jobs arrived between now and the last of them."""
+        """Waits for all of `ids`, and returns how many jobs arrived between now and the last of them."""
         before = len(self.positions)
         await eventually(lambda: all(id_ in self.positions for id_ in ids), within_s=_PATIENCE_S)
         return max(self.positions[id_] for id_ in ids) - before

@@ -71,7 +71,7 @@ async def installation(sandbox, slow, tmp_path):
 
 @pytest.fixture
 def broken_by(slow, url, installation, length, report):
-    """Return a function that runs an activity, reports its measurements, and returns the violated bounds."""
+    """Returns a function that runs an activity, reports its measurements, and returns the violated bounds."""
 
     async def broken_by(activity: Activity) -> list[str]:
         rows = activity.rows // length(5, 1)
@@ -119,7 +119,7 @@ async def _prepare(outbox: Outbox, activity: Activity, url: str, products: int) 
 
 
 async def _run(outbox: Outbox, activity: Activity, watch: Monitor, producers: Producers) -> float:
-    """Run the activity and return its duration in seconds. The monitor also covers replica startup."""
+    """Runs the activity and returns its duration in seconds. The monitor also covers replica startup."""
     async with asyncio.TaskGroup() as group:
         group.create_task(watch.run())
         producing = group.create_task(producers.run())

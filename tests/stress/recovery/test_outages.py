@@ -31,7 +31,7 @@ def outages(length_s, every_s):
 
 
 def late(receivers, bound_s, report):
-    """Report each recovery, and return the scenarios whose first delivery came later than `bound_s` plus slack."""
+    """Reports each recovery, and returns the scenarios whose first delivery came later than `bound_s` plus slack."""
     found = []
     for name, each in receivers.items():
         after_s, requests = each.after_repair_s(), sum(map(len, each.requests_s))

@@ -94,7 +94,7 @@ def figures_of(case: Case, arrivals: list[Arrival], since_s: float) -> dict[str,
 
 
 async def produce(dsn: str, cases: dict[str, Case], began_s: float) -> None:
-    """Insert the jobs of all cases until the outage ends."""
+    """Inserts the jobs of all cases until the outage ends."""
     for second in range(OUTAGE_S):
         for name, case in cases.items():
             if kinds := [*(case.backlog if second == 0 else ()), *(case.steady[second] if case.steady else ())]:
@@ -103,14 +103,14 @@ async def produce(dsn: str, cases: dict[str, Case], began_s: float) -> None:
 
 
 async def all_arrived(dsn: str, within_s: float) -> None:
-    """Wait up to `within_s` for the healthy jobs. A timeout is not an error: missing jobs show up in the results."""
+    """Waits up to `within_s` for the healthy jobs. A timeout is not an error: missing jobs show up in the results."""
     async with connected(dsn) as connection:
         with contextlib.suppress(TimeoutError):
             await eventually(lambda: value(connection, _ALL_ARRIVED), within_s=within_s, every_s=1)
 
 
 async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[str, dict[str, float]]:
-    """Run the cases and return their measurements. After the outage, the run lasts until `end(dsn)` returns."""
+    """Runs the cases and returns their measurements. After the outage, the run lasts until `end(dsn)` returns."""
     repaired_s = math.inf
 
     async def answer(arrival: Arrival) -> web.StreamResponse:

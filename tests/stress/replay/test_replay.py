@@ -75,7 +75,7 @@ class Seen:
         return [[each for each in self.requests["shop"] if began <= each.began_s < end] for began, end in self.replays]
 
     def live_p99_ratio(self) -> float:
-        """Return the ratio of live jobs' p99 latency during a replay to that in the preceding quiet period.
+        """Returns the ratio of live jobs' p99 latency during a replay to that in the preceding quiet period.
 
         This is the median over all replays except the last, where the killed replica's jobs wait for lease expiry.
         """
@@ -89,7 +89,7 @@ class Seen:
 
 
 async def answer(arrival: Arrival) -> web.StreamResponse:
-    """Accept each job after ANSWER_S."""
+    """Accepts each job after ANSWER_S."""
     await asyncio.sleep(ANSWER_S)
     return await accept(arrival)
 
@@ -104,7 +104,7 @@ class Producer:
         self.committed_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Insert jobs until `stop` is called."""
+        """Inserts jobs until `stop` is called."""
         async with connected(self._dsn) as connection:
             while not self._stopped.is_set():
                 entity_key = f"live-{len(self.committed_s)}"

@@ -35,14 +35,14 @@ async def shop(sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Re
 
 
 async def stop(replicas: Sequence[Replica]) -> float:
-    """Send SIGTERM to all replicas concurrently, and return the seconds until the last one exits."""
+    """Sends SIGTERM to all replicas concurrently, and returns the seconds until the last one exits."""
     began_s = time.monotonic()
     assert set(await asyncio.gather(*(replica.stop() for replica in replicas))) == {0}
     return time.monotonic() - began_s
 
 
 async def all_done_in_order(shop: Installation, receiver: Receiver, jobs: int) -> None:
-    """Assert that every job was delivered once and in order, and that no replica logged a problem."""
+    """Asserts that every job was delivered once and in order, and that no replica logged a problem."""
     async with await psycopg.AsyncConnection.connect(shop.dsn, autocommit=True) as connection:
         assert await counts(connection) == {"done": jobs}
     assert len(receiver.arrivals) == jobs

@@ -22,7 +22,7 @@ class OAuthSetup:
     oauth2: dict[str, str] = field(default_factory=dict)
 
     def destination(self, **settings: object) -> Destination:
-        """Return a destination whose tokens come from the provider."""
+        """Returns a destination whose tokens come from the provider."""
         keys = {"token_url": self.identity.url("/token"), "client_id": ID, "client_secret": SECRET, **self.oauth2}
         client = OAuth2(**keys)  # type: ignore[arg-type]
         url, headers = self.receiver.url(), (("Authorization", ""),)
@@ -30,7 +30,7 @@ class OAuthSetup:
         return Destination("shop", url, headers=headers, auth=client, **settings)  # type: ignore[arg-type]
 
     async def send(self, **settings: object) -> RequestResult:
-        """Send one delivery with these destination settings."""
+        """Sends one delivery with these destination settings."""
         return await self.sender.send(self.destination(**settings), HEADERS, b"{}")
 
 
@@ -38,7 +38,7 @@ DELIVERED = 204
 
 
 def outcome(result: RequestResult) -> int | str:
-    """Return the HTTP status, or the token error's message without the provider's address."""
+    """Returns the HTTP status, or the token error's message without the provider's address."""
     if isinstance(result, Response):
         return result.status
     assert result.error_class is ErrorClass.TOKEN

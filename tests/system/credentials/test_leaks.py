@@ -36,7 +36,7 @@ COMMANDS = (("check",), ("dead", "list", "--json"), ("ping", "url"))
 
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
-    """Echo the request's target and header values in every encoding, with status 500."""
+    """Echoes the request's target and header values in every encoding, with status 500."""
     said = [arrival.target, *arrival.target.split("/"), *(word for v in arrival.headers.values() for word in v.split())]
     if arrival.headers.get("Authorization", "").startswith("Basic "):
         said.append(base64.b64decode(arrival.headers["Authorization"][6:]).decode().partition(":")[2])
@@ -68,7 +68,7 @@ def destinations(installation: Installation, receiver: Receiver, identity: Recei
 
 
 def headers_of(arrivals: list[Arrival]) -> str:
-    """Return the values of all request headers, except the headers that are meant to carry a credential."""
+    """Returns the values of all request headers, except the headers that are meant to carry a credential."""
     own = {"authorization", "x-own"}
     return "\n".join(text for each in arrivals for name, text in each.headers.items() if name.lower() not in own)
 

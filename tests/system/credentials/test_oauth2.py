@@ -27,7 +27,7 @@ HUNG = re.compile(r"no response before the deadline|timed out after [\d.]+ s whi
 
 
 def refused(arrivals: list[Arrival]) -> int:
-    """Count the requests for which the receiver returned 401."""
+    """Counts the requests for which the receiver returned 401."""
     return sum(arrival.status == 401 for arrival in arrivals)
 
 

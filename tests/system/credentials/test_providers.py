@@ -25,7 +25,7 @@ destinations:
 
 
 def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
-    """Make the provider return this response, and make the receiver accept any token."""
+    """Makes the provider return this response, and makes the receiver accept any token."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.Response(status=number, text=body, headers=headers)
@@ -34,7 +34,7 @@ def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[s
 
 
 def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
-    """Make the provider issue numbered tokens, and make the receiver reject token 1 with the status `number`."""
+    """Makes the provider issue numbered tokens, and makes the receiver reject token 1 with the status `number`."""
 
     async def answer(_: Arrival) -> web.StreamResponse:
         return web.json_response({"access_token": str(len(oauth.identity.arrivals)), **fields})

@@ -27,7 +27,7 @@ def has_ipv6() -> bool:
 
 @contextlib.contextmanager
 def drop_connections(listener: socket.socket) -> Iterator[None]:
-    """Fill the socket's accept queue, so that it ignores new connections like a firewall that drops packets."""
+    """Fills the socket's accept queue, so that it ignores new connections like a firewall that drops packets."""
     listener.listen(0)
     with socket.socket(listener.family) as only_guest:
         only_guest.connect(listener.getsockname())

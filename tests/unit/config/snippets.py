@@ -17,7 +17,7 @@ MINIMAL_ENDPOINTS = {"keys": [{"env": "KEY"}], "topics": {"order.paid": {}}}
 
 
 def load_policy(loaded: Load, section: dict[str, object], key: str = KEY, **groups: object) -> EndpointPolicy:
-    """Load a minimal `endpoints` section with the keys of `section` added, and return its policy."""
+    """Loads a minimal `endpoints` section with the keys of `section` added, and returns its policy."""
     policy = loaded(json.dumps({"endpoints": MINIMAL_ENDPOINTS | section, **groups}), KEY=key).resolved_endpoints()
     assert policy is not None
     return policy

@@ -26,7 +26,7 @@ destinations:
 
 
 def configuration(load: Load, text: str, **environ: str) -> Configuration:
-    """Load a configuration with its resolved destinations."""
+    """Loads a configuration with its resolved destinations."""
     settings = load(text, **environ)
     return Configuration(settings, settings.resolved_destinations())
 

@@ -53,7 +53,7 @@ UNREADABLE = [
 
 
 def configured(text: str, tmp_path: Path, how: str) -> tuple[str, dict[str, str]]:
-    """Return the config text and environment that supply the DSN `text` in the way that `how` names."""
+    """Returns the config text and environment that supply the DSN `text` in the way that `how` names."""
     match how:
         case "variable":
             return "", {"RELAY_DATABASE_DSN": text}

@@ -17,7 +17,7 @@ def policy(loaded: Load) -> EndpointPolicy:
 
 
 def assert_refused(field: str, check: Callable[[], object]) -> None:
-    """Assert that `check` rejects `field` without echoing the input. Tests mark sensitive input with `hunter2`."""
+    """Asserts that `check` rejects `field` without echoing the input. Tests mark sensitive input with `hunter2`."""
     with pytest.raises(InvalidFieldError, match=f"^{field}: ") as refused:
         check()
     assert refused.value.field == field

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 
 def repeated(value: str, levels: int) -> str:
-    """Return a config whose body repeats `value` through nested aliases, 10 times per level."""
+    """Returns a config whose body repeats `value` through nested aliases, 10 times per level."""
     aliases = (f"  a{n + 1}: &a{n + 1} [{', '.join([f'*a{n}'] * 10)}]" for n in range(levels))
     return entry("body:", f"  a0: &a0 {value}", *aliases)
 

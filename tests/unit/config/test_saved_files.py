@@ -60,7 +60,7 @@ def in_own_folder(tmp_path, monkeypatch):
 
 
 def values(loaded: Load, save, save_free=None):
-    """Write the config and secret files with the encoder `save`, load them, and return the resolved values.
+    """Writes the config and secret files with the encoder `save`, loads them, and returns the resolved values.
 
     `save_free`, if given, encodes the config file and the free-form secrets instead.
     """

@@ -9,7 +9,7 @@ SHOP = "destinations:\n  shop:\n    url: https://a.example/\n    secrets: [{env:
 
 
 def keys(loaded: Load, text: str, **environ: str) -> list[str]:
-    """Return the key paths that get an unexpanded-variable warning."""
+    """Returns the key paths that get an unexpanded-variable warning."""
     found = [each for each in warnings(loaded(text, **environ)) if "does not expand" in each]
     assert all("{env: NAME}" in each and "API_KEY" not in each for each in found)
     return [each.split()[0] for each in found]

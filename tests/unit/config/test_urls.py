@@ -17,7 +17,7 @@ NO_PROXY = (
 
 
 def with_url(url: str) -> str:
-    """Return a configuration with one destination that has this URL."""
+    """Returns a configuration with one destination that has this URL."""
     return f"destinations: {{a: {{signed: false, insecure_http: true, url: {url!a}}}}}".replace("'", '"')
 
 

@@ -30,7 +30,7 @@ async def _echo(
 
 @pytest.fixture
 def echo(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> Callable[..., tuple[int, list[str]]]:
-    """Return a function that runs a fake benchmark, which echoes its options, and returns (exit code, output lines)."""
+    """Returns a function that runs a fake benchmark, which echoes its options, and returns (exit code, output)."""
     module = ModuleType("benchmarks.echo")
     module.measure = _echo
     monkeypatch.setitem(sys.modules, module.__name__, module)

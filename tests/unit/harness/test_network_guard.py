@@ -55,7 +55,7 @@ def unlisted(tmp_path: Path) -> Iterator[socket.socket]:
 
 
 def python(code: str, **environment: object) -> subprocess.CompletedProcess[str]:
-    """Run `code` in a subprocess with only the given environment variables, the way many tests start the relay."""
+    """Runs `code` in a subprocess with only the given environment variables, the way many tests start the relay."""
     variables = {name: str(value) for name, value in environment.items()}
     return subprocess.run([sys.executable, "-c", code], env=variables, capture_output=True, text=True, check=False)
 

@@ -29,7 +29,7 @@ def test_long(): pass
 
 @pytest.fixture
 def output(tmp_path):
-    """Return a function that runs the sample scenarios with the given options and returns pytest's output."""
+    """Returns a function that runs the sample scenarios with the given options and returns pytest's output."""
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     (tmp_path / "tests/stress").mkdir(parents=True)
     (tmp_path / "tests/stress/test_a.py").write_text(SCENARIOS)

@@ -28,7 +28,7 @@ def test_timed(): pass
 
 @pytest.fixture
 def outcomes(tmp_path):
-    """Return a function that runs pytest on the given core tests plus one non-core test, and returns the outcomes."""
+    """Returns a function that runs pytest on the given core tests plus one non-core test, and returns the outcomes."""
 
     def run(tests, *arguments, **variables):
         shutil.copy(ROOT / "pyproject.toml", tmp_path)
