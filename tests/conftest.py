@@ -186,7 +186,7 @@ async def _beats(database: str) -> AsyncIterator[None]:
 
 @pytest.fixture
 async def receiver() -> AsyncIterator[Receiver]:
-    """An HTTP receiver that records requests, and accepts them all unless the test sets `answer`."""
+    """An HTTP receiver that records requests, and accepts them all unless the test sets `responder`."""
     async with Receiver() as receiver:
         yield receiver
 

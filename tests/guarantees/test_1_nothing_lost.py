@@ -34,7 +34,7 @@ async def test_every_committed_job_is_delivered_despite_a_database_crash(
 ) -> None:
     lanes = 4
     await mode.configure("shop", max_in_flight=lanes)
-    receiver.answer = hold = ResponseBarrier(first_attempt_of(*range(1, lanes + 1)))
+    receiver.responder = hold = ResponseBarrier(first_attempt_of(*range(1, lanes + 1)))
     replicas = await mode.installation.start_two()
     committed = await mode.insert("shop", 12, entities=lanes)
     await receiver.wait_arrived(lanes)
@@ -61,7 +61,7 @@ async def test_job_that_exhausts_max_attempts_is_kept_as_a_dead_letter_with_its_
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", retry={"max_attempts": 3, "base_s": 0.05})
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     await mode.insert("shop")
     await mode.insert("shop", max_attempts=1)
 
@@ -74,7 +74,7 @@ async def test_job_that_exhausts_max_attempts_is_kept_as_a_dead_letter_with_its_
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 4
 
     # A dead letter is not sent again.
-    receiver.answer = accept
+    receiver.responder = accept
     [later] = await mode.insert("shop")
     await mode.restart_if_run()
     assert len(await receiver.wait_until(lambda arrivals: arrivals[-1].sequence == later)) == 5

@@ -24,7 +24,7 @@ async def test_only_in_flight_jobs_are_sent_again_after_a_replica_is_killed(
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", max_in_flight=SLOTS)
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     committed = await mode.insert("shop", 30, entities=10)
     killed = await mode.start("killed")
     in_flight = {arrival.sequence for arrival in await receiver.wait_arrived(SLOTS)}
@@ -33,7 +33,7 @@ async def test_only_in_flight_jobs_are_sent_again_after_a_replica_is_killed(
     assert await killed.ended() == -signal.SIGKILL
     expired = await rows(connection, "UPDATE outbox.job SET locked_until = now() WHERE status = 'running' RETURNING id")
     assert {job for (job,) in expired} == in_flight
-    receiver.answer = accept
+    receiver.responder = accept
     other = await mode.start("other")
     await mode.delivered()
 
@@ -55,7 +55,7 @@ async def test_retries_have_the_same_idempotency_key_and_body(mode: Mode, receiv
         return web.Response(status=204 if arrival.headers["Relay-Attempt"] == "3" else 500)
 
     await mode.configure("shop")
-    receiver.answer = fail_twice
+    receiver.responder = fail_twice
     await mode.insert("shop", payload="[1]")
 
     await mode.start()
@@ -72,14 +72,14 @@ async def test_early_retry_interrupted_by_a_crash_is_repeated_with_the_same_idem
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop")
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     await put_in_backoff(connection, await mode.insert("shop"))
     killed = await mode.start("killed")
     await receiver.wait_arrived(1)
 
     await killed.kill()
     await connection.execute("UPDATE outbox.job SET locked_until = now()")
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.start("other")
     await until(connection, "SELECT count(*) = 1 FROM outbox.attempt WHERE error_class = 'lease_expired'")
     await mode.delivered()

@@ -41,7 +41,7 @@ async def test_two_replicas_preserve_per_entity_order_through_retries(mode: Mode
         return web.Response(status=500 if fails else 204)
 
     await mode.configure("shop", max_in_flight=slots)
-    receiver.answer = sometimes_fail
+    receiver.responder = sometimes_fail
     # Every database gets the same job ids and entity keys.
     for database in mode.connections:
         committed = await mode.insert("shop", JOBS, entities=ENTITIES, into=database)

@@ -22,7 +22,7 @@ async def test_hanging_receiver_does_not_block_delivery_to_other_destinations(
 ) -> None:
     others = [f"other-{number}" for number in range(19)]
     await mode.configure("hanging", *others, max_in_flight=4)
-    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path == "/hanging")
+    receiver.responder = hold = ResponseBarrier(lambda arrival: arrival.path == "/hanging")
     await mode.insert("hanging", 200, entities=200)
     await mode.start()
     await receiver.wait_arrived(4)
@@ -42,7 +42,7 @@ async def test_hanging_destinations_cannot_use_up_the_connection_budget_and_are_
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     insert = "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', %s, '{}' FROM generate_series(1, %s)"
-    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path == "/hangs")
+    receiver.responder = hold = ResponseBarrier(lambda arrival: arrival.path == "/hangs")
     hanging = {f"hangs-{number}": {"url": receiver.url("/hangs")} for number in range(20)}
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url()}, **hanging}, replica={"connection_budget": 16})
@@ -81,14 +81,14 @@ async def test_slow_receivers_get_at_most_three_quarters_of_the_connection_slots
     await mode.start()
     # First round: the replica learns that these receivers are slow. Each gets only one job, so that all requests are
     # sent immediately.
-    receiver.answer = first_round = ResponseBarrier()
+    receiver.responder = first_round = ResponseBarrier()
     for number, name in enumerate(slow, start=1):
         await mode.insert(name)
         await receiver.wait_arrived(number)
     asyncio.get_running_loop().call_later(1.1 * SLOW_S, first_round.release)
     await mode.delivered()
 
-    receiver.answer = second_round = ResponseBarrier(lambda arrival: arrival.path != "/healthy")
+    receiver.responder = second_round = ResponseBarrier(lambda arrival: arrival.path != "/healthy")
     for name in slow:
         await mode.insert(name, 10)
     await receiver.wait_arrived(len(slow) + slots * 3 // 4)
@@ -108,7 +108,7 @@ async def test_entity_waiting_for_a_retry_does_not_block_other_entities(
         return web.Response(status=500 if arrival.headers["Relay-Entity-Key"] == "refused" else 204)
 
     await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES})
-    receiver.answer = refuse_one
+    receiver.responder = refuse_one
     [refused, _] = await mode.insert("shop", 2, entity_key="refused")
     await mode.start()
     await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt)")
@@ -124,7 +124,7 @@ async def test_entity_waiting_for_a_retry_does_not_block_other_entities(
 @modes("single", without=["endpoint"])
 async def test_different_entities_and_unordered_jobs_are_delivered_concurrently(mode: Mode, receiver: Receiver) -> None:
     await mode.configure("shop", max_in_flight=32)
-    receiver.answer = hold = ResponseBarrier()
+    receiver.responder = hold = ResponseBarrier()
     await mode.insert("shop", 20, entities=10)
     await mode.insert("shop", 10)
 

@@ -28,7 +28,7 @@ async def _receivers(mode: Mode, receiver: Receiver) -> AsyncIterator[None]:
     """
     database = {"pool_size": POOL_SIZE, "statement_timeout_s": WAIT_TIMEOUT_S + 10}
     await mode.configure("unordered", "ordered", "quick", deadline_s=WAIT_TIMEOUT_S + 10, groups={"database": database})
-    receiver.answer = hold = ResponseBarrier(lambda arrival: arrival.path != "/quick")
+    receiver.responder = hold = ResponseBarrier(lambda arrival: arrival.path != "/quick")
     yield
     hold.release()
 

@@ -24,7 +24,7 @@ async def test_replica_clock_skew_does_not_affect_schedules_leases_or_signature_
     head, second = await mode.insert("shop", 2, entity_key="now")
     [later] = await mode.insert("shop", entity_key="later")
     await jobs.change(later, "run_at = now() + interval '1 hour'")
-    receiver.answer = hold = ResponseBarrier(first_attempt_of(head))
+    receiver.responder = hold = ResponseBarrier(first_attempt_of(head))
 
     await mode.start()
 
@@ -45,7 +45,7 @@ async def test_killed_replicas_job_is_reclaimed_only_after_its_lease_expires_in_
 ) -> None:
     await mode.configure("shop")
     head, second = await mode.insert("shop", 2, entity_key="held")
-    receiver.answer = ResponseBarrier(first_attempt_of(head))
+    receiver.responder = ResponseBarrier(first_attempt_of(head))
     killed = await mode.start("killed")
     await receiver.wait_arrived(1)
     killed.signal(signal.SIGKILL)

@@ -47,7 +47,7 @@ async def test_one_successful_retry_makes_other_retries_due_although_some_jobs_a
     tenant = "shop" if mode.name == "endpoint" else None
     waiting = await insert_planned(connection, jobs=63, topic="order.paid", tenant=tenant)
     bad, good = waiting[:3], waiting[3:]
-    receiver.answer = refuse_bad
+    receiver.responder = refuse_bad
     await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [good[0]])
 
     await mode.start()
@@ -62,13 +62,13 @@ async def test_jobs_of_every_database_are_delivered_after_an_outage_opens_the_ci
     mode: Mode, receiver: Receiver
 ) -> None:
     await mode.configure("shop", max_in_flight=4, retry={"max_attempts": 100})
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     for database in mode.connections:
         committed = await mode.insert("shop", 30, entities=10, into=database)
     replica = await mode.start()
     assert "database" not in await replica.event("breaker_opened")
 
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.delivered()
 
     accepted = Counter(each.sequence for each in receiver.arrivals if each.status == 204)
@@ -82,12 +82,12 @@ async def test_single_failed_job_is_retried_and_delivered_before_its_backoff_end
     mode: Mode, connection: Connection, receiver: Receiver
 ) -> None:
     await mode.configure("shop", retry={"base_s": 3_600, "cap_s": 3_600})
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     await mode.insert("shop")
     await mode.start()
     await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
 
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.delivered()
 
     assert await rows(connection, "SELECT attempts, finished_at < planned_at FROM outbox.job") == [(2, True)]

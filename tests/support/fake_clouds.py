@@ -45,7 +45,7 @@ class FakeTokenServer:
 
     - `lifetime_s`: the lifetime of issued tokens.
     - `refusing`: whether to deny token requests, with a response that echoes the request's secrets.
-    - `answer`: a fixed status and body for every token request.
+    - `token_response`: a fixed status and body for every token request.
     - `fixed`: a token to issue every time instead of a new one, such as the password of a database role.
 
     `calls` records the token requests, and `issued` records the tokens. `slow()` and `down()` are context managers.
@@ -64,7 +64,7 @@ class FakeTokenServer:
     def reset(self) -> None:
         self.lifetime_s = 3600
         self.refusing = False
-        self.answer: TokenResponse | None = None
+        self.token_response: TokenResponse | None = None
         self.fixed: str | None = None
         self.calls: list[Call] = []
         self.issued: list[str] = []
@@ -123,7 +123,7 @@ class FakeTokenServer:
         self._open.wait()
         if calls is not self.calls:  # the request is left over from the previous test
             return 503, ""
-        return self.answer or (self._refuse(call) if self.refusing else self._grant(call))
+        return self.token_response or (self._refuse(call) if self.refusing else self._grant(call))
 
     def _start(self) -> None:
         respond = self._respond

@@ -24,7 +24,7 @@ from tests.support.telemetry.scrape import ReplicaClient
 from tests.support.waiting import eventually
 from tests.support.web.dashboard import TOKENS, log_in, multidb_site, site
 
-_ANSWER_S = 0.05
+_LATENCY_S = 0.05
 _OF_ENDPOINT = """
 INSERT INTO outbox.job (tenant, destination, topic, payload, status, holds_lane, run_at, finished_at)
 SELECT 'acme', e.name, 'order.paid', '{}', s.status, s.status = 'pending', now() + interval '1 d', s.at
@@ -160,12 +160,12 @@ def billing_status(status: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _answer_soon(sink: Sink, _head: bytes, _request: bytes) -> None:
-    def answer() -> None:
+def _respond_after_delay(sink: Sink, _head: bytes, _request: bytes) -> None:
+    def respond() -> None:
         if not sink.transport.is_closing():
             sink.transport.write(RESPONSE)
 
-    asyncio.get_running_loop().call_later(_ANSWER_S, answer)
+    asyncio.get_running_loop().call_later(_LATENCY_S, respond)
 
 
 @contextlib.asynccontextmanager
@@ -174,7 +174,7 @@ async def incident(installation: Installation, *, max_in_flight: int, patience_s
     dsn, web = installation.dsn, ReplicaClient(free_port())
     installation.environment["RELAY_WEB_PORT"] = str(web.port)
     async with (
-        listening(_answer_soon) as port,
+        listening(_respond_after_delay) as port,
         await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection,
         site(dsn) as one,
         one.browser() as dashboard,

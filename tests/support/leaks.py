@@ -36,11 +36,11 @@ async def read_pages(origin: str, jobs: list[int]) -> list[str]:
         assert (await log_in(browser, ADMIN_TOKEN)).status_code == 303
         assert form_token(await browser.get("/admin/"))
         for page in (*PAGES, *(f"/admin/jobs/{job}" for job in jobs)):
-            answer = await browser.get(page)
-            assert answer.status_code == 200, page
-            said.append(answer.text + str(answer.headers))
+            response = await browser.get(page)
+            assert response.status_code == 200, page
+            said.append(response.text + str(response.headers))
         for path in (*API, *(f"jobs/{job}" for job in jobs)):
-            answer = await browser.get(f"/admin/api/v1/{path}", headers=token)
-            assert answer.status_code == 200, path
-            said.append(answer.text)
+            response = await browser.get(f"/admin/api/v1/{path}", headers=token)
+            assert response.status_code == 200, path
+            said.append(response.text)
     return said

@@ -58,7 +58,7 @@ class OAuthProvider:
     clients: dict[str, str] = field(default_factory=lambda: {ID: SECRET})
     tokens: dict[str, float] = field(default_factory=dict)
 
-    async def answer(self, arrival: Arrival) -> web.StreamResponse:
+    async def respond(self, arrival: Arrival) -> web.StreamResponse:
         """Responds to a token request."""
         server = BackendApplicationServer(_Clients("write read", self.clients), token_expires_in=self.expires_in)
         headers, body, status = server.create_token_response("/token", "POST", arrival.body.decode(), arrival.headers)

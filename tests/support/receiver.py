@@ -77,10 +77,10 @@ async def accept(_arrival: Arrival) -> web.StreamResponse:
 def status(number: int, **headers: str) -> Responder:
     """Returns a responder with a fixed status and headers. `Retry_After="5"` becomes `Retry-After: 5`."""
 
-    async def answer(_arrival: Arrival) -> web.StreamResponse:
+    async def respond(_arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=number, headers={name.replace("_", "-"): text for name, text in headers.items()})
 
-    return answer
+    return respond
 
 
 class Connection:
@@ -144,14 +144,14 @@ async def keep_responding(connection: Connection) -> None:
 
 @dataclass
 class Receiver:
-    """An HTTP server on `host`, used as an async context manager. A test may replace `answer` at any time.
+    """An HTTP server on `host`, used as an async context manager. A test may replace `responder` at any time.
 
     With a `handler`, the server does not parse requests or record `arrivals`. It runs the handler for each connection,
     and closes the connection when the handler returns. A `listener` socket replaces `host` and `port`, and is closed on
-    exit. With `cancels`, a running `answer` is canceled when the sender closes the connection.
+    exit. With `cancels`, a running `responder` is canceled when the sender closes the connection.
     """
 
-    answer: Responder = accept
+    responder: Responder = accept
     port: int = 0
     host: str = "127.0.0.1"
     arrivals: list[Arrival] = field(default_factory=list)
@@ -180,10 +180,10 @@ class Receiver:
         return await self.wait_until(lambda arrivals: len(arrivals) >= number)
 
     async def wait_until(self, enough: Callable[[list[Arrival]], bool], timeout_s: float = 60.0) -> list[Arrival]:
-        """Waits until the `answered` requests satisfy `enough`, and returns them. Raises `TimeoutError` on timeout."""
+        """Waits until the `completed` requests satisfy `enough`, and returns them. Raises `TimeoutError` on timeout."""
         async with asyncio.timeout(timeout_s), self._changed:
-            await self._changed.wait_for(lambda: enough(self.answered))
-        return self.answered
+            await self._changed.wait_for(lambda: enough(self.completed))
+        return self.completed
 
     async def wait_arrived(self, number: int) -> list[Arrival]:
         """Waits up to 60 s until `number` requests have arrived, with or without a response."""
@@ -192,7 +192,7 @@ class Receiver:
         return list(self.arrivals)
 
     @property
-    def answered(self) -> list[Arrival]:
+    def completed(self) -> list[Arrival]:
         """The requests that have received a response, in order of arrival."""
         return [arrival for arrival in self.arrivals if arrival.ended is not None]
 
@@ -211,7 +211,7 @@ class Receiver:
         self.arrivals.append(arrival)
         self._note_open_requests(arrival)
         await self._notify()
-        response = await self.answer(arrival)
+        response = await self.responder(arrival)
         arrival.status = response.status
         arrival.ended = time.monotonic()
         await self._notify()

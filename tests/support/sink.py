@@ -109,11 +109,11 @@ class Counter:
             return
         self.requests += 1
         self.keys.add(header(head, b"idempotency-key"))
-        answer = CLOSING_RESPONSE if head.startswith(b"post /close") else RESPONSE_WITH_LENGTH
+        response = CLOSING_RESPONSE if head.startswith(b"post /close") else RESPONSE_WITH_LENGTH
         if self._delay_s:
-            asyncio.get_running_loop().call_later(self._delay_s, transport.write, answer)
+            asyncio.get_running_loop().call_later(self._delay_s, transport.write, response)
         else:
-            transport.write(answer)
+            transport.write(response)
 
     def report(self, *, forget: bool) -> bytes:
         counts = {"requests": self.requests, "keys": len(self.keys)}

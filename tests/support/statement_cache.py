@@ -28,12 +28,12 @@ class StatementCache(TcpProxy):
         replies, server = await asyncio.open_connection("127.0.0.1", self.to)
         # For each pending Parse, whether its ParseComplete is sent out of order.
         parses: list[bool] = []
-        answering = asyncio.create_task(self._answer(replies, writer, parses))
+        forwarding = asyncio.create_task(self._forward_replies(replies, writer, parses))
         with contextlib.closing(writer), contextlib.closing(server), contextlib.suppress(OSError, EOFError):
             length = await reader.readexactly(4)
             server.write(length + await reader.readexactly(int.from_bytes(length) - 4))
             await self._ask(reader, writer, server, parses)
-        answering.cancel()
+        forwarding.cancel()
 
     async def _ask(
         self,
@@ -58,7 +58,9 @@ class StatementCache(TcpProxy):
             renamed = kind in {b"P", b"B"} and name
             server.write(_message(kind, portal + names[name] + b"\0" + rest if renamed else body))
 
-    async def _answer(self, replies: asyncio.StreamReader, client: asyncio.StreamWriter, parses: list[bool]) -> None:
+    async def _forward_replies(
+        self, replies: asyncio.StreamReader, client: asyncio.StreamWriter, parses: list[bool]
+    ) -> None:
         owed = b""
         async for kind, body in _messages(replies):
             if kind in {b"1", b"Z"}:

@@ -13,7 +13,7 @@ async def for_ever() -> None:
     await asyncio.Event().wait()
 
 
-async def answer() -> int:
+async def quick_result() -> int:
     return 42
 
 
@@ -43,7 +43,7 @@ async def test_background_task_is_canceled_repeatedly_until_it_ends() -> None:
 
 async def test_race_helper_ends_its_tasks_even_if_the_caller_is_canceled() -> None:
     work = Stubborn()
-    caller = asyncio.create_task(race(work.run(), answer()))
+    caller = asyncio.create_task(race(work.run(), quick_result()))
     await work.ignored.wait()
     caller.cancel()
     with pytest.raises(asyncio.CancelledError):
@@ -70,10 +70,10 @@ async def test_exception_raised_by_a_task_during_cancellation_is_not_logged(capl
 
 
 async def test_race_helper_cancels_the_second_task_if_the_first_finishes() -> None:
-    work, rival = await race(answer(), for_ever())
+    work, rival = await race(quick_result(), for_ever())
     assert (work.result(), rival.cancelled()) == (42, True)
 
 
 async def test_race_helper_cancels_the_first_task_if_the_second_finishes() -> None:
-    work, rival = await race(for_ever(), answer())
+    work, rival = await race(for_ever(), quick_result())
     assert (work.cancelled(), rival.result()) == (True, 42)

@@ -95,7 +95,7 @@ class Outbox:
 
     async def fill(self) -> None:
         """Inserts the jobs and the timers."""
-        self.receiver.answer = self._answer
+        self.receiver.responder = self._respond
         for destination in ("billing", "mail"):
             self.jobs[destination] = {name: await self.insert(destination, row) for name, (_, row) in _JOBS.items()}
         await self.connection.execute(_TIMERS)
@@ -122,7 +122,7 @@ class Outbox:
         except TimeoutError:
             raise AssertionError(f"waited in vain for {await rows(self.connection, query, *parameters)}") from None
 
-    async def _answer(self, arrival: Arrival) -> web.Response:
+    async def _respond(self, arrival: Arrival) -> web.Response:
         if arrival.body == b'"hang"':
             await self.release.wait()
         if arrival.path == "/search":

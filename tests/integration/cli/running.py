@@ -57,11 +57,11 @@ def configure(file: Path, old: str = "", new: str = "", more: str = "") -> None:
     file.write_text((CONFIGURATION.replace(old, new) if old else CONFIGURATION) + more)
 
 
-async def run_and_answer(answer: str, *arguments: str, database: str, configured: Path) -> tuple[int | None, str, str]:
+async def run_with_prompt(reply: str, *arguments: str, database: str, configured: Path) -> tuple[int | None, str, str]:
     """Runs `relay` on a terminal and answers its confirmation prompt. Returns the exit code, stdout and stderr."""
     ours, theirs = pty.openpty()
     variables = {"PATH": os.environ["PATH"], "RELAY_DATABASE_DSN": database, "RELAY_CONFIG": str(configured)}
-    os.write(ours, f"{answer}\n".encode())
+    os.write(ours, f"{reply}\n".encode())
     result = await run_command(arguments, SECRETS | variables, configured.parent, stdin=theirs)
     os.close(ours)
     os.close(theirs)

@@ -46,8 +46,8 @@ async def test_sleeping_database_is_reported_as_unserved_once_replicas_stop_chec
     await connection.execute(VISIT, [STOPPED_S])
     assert "; no replica is connected" in (await relay("job", "show", job)).out
     assert (await relay("status")).out.endswith("replicas: none connected\n")
-    [(_, sentence)] = check_results(await relay("check", "--json"), "served")
-    assert sentence.startswith("no replica is running")
+    [(_, message)] = check_results(await relay("check", "--json"), "served")
+    assert message.startswith("no replica is running")
 
 
 @pytest.mark.usefixtures("replica")
@@ -67,8 +67,8 @@ async def test_destination_is_unserved_if_the_replica_checking_the_sleeping_data
     await connection.execute(VISIT, [0])
     [remark] = (await relay("sync")).err.splitlines()
     assert remark.startswith("relay: no running replica serves audit yet")
-    [(_, sentence)] = check_results(await relay("check", "--json"), "served")
-    assert sentence.startswith("audit is registered, but no running replica has it")
+    [(_, message)] = check_results(await relay("check", "--json"), "served")
+    assert message.startswith("audit is registered, but no running replica has it")
     shown = await relay("job", "show", str(await insert("audit")))
     assert "no connected replica has this destination configured" in shown.out
 
@@ -119,24 +119,24 @@ async def test_check_warns_if_sleep_is_enabled_without_wake_token_or_wake_url(re
     assert check_results(await relay("check", "--json"), "sleep") == []
     configure(configured, more="database: {sleep_after_s: 60}\n")
     result = await relay("check", "--json")
-    [(level, sentence)] = check_results(result, "sleep")
-    assert (result.code, level, "without web.wake_token" in sentence) == (0, "warning", True)
+    [(level, message)] = check_results(result, "sleep")
+    assert (result.code, level, "without web.wake_token" in message) == (0, "warning", True)
     configure(configured, more="database: {sleep_after_s: 60}\nweb: {wake_token: {env: WAKE}}\n")
     result = await relay("check", "--json", WAKE="hunter2-" + "0123456789abcdef" * 2)
-    [(level, sentence)] = check_results(result, "sleep")
-    assert (result.code, level, "without web.wake_url" in sentence) == (0, "warning", True)
+    [(level, message)] = check_results(result, "sleep")
+    assert (result.code, level, "without web.wake_url" in message) == (0, "warning", True)
 
 
 async def test_check_command_counts_connections_for_both_awake_and_sleeping_databases(
     shards: Shards, dsns: dict[str, str]
 ):
     shards.configure(dsns, sleep_after_s=60, max_awake=1)
-    [(level, sentence)] = check_results(await shards("check", "--json"), "server")
+    [(level, message)] = check_results(await shards("check", "--json"), "server")
     assert level == "ok"
-    assert "1 replica can use up to 11 (per replica: 11 for visits and for keeping 1 of 2 databases awake)" in sentence
+    assert "1 replica can use up to 11 (per replica: 11 for visits and for keeping 1 of 2 databases awake)" in message
     shards.configure(dsns, sleep_after_s=60, pool_size=100)
-    [(level, sentence)] = check_results(await shards("check", "--json"), "server")
-    assert (level, "up to 208 " in sentence, "lower database.max_awake" in sentence) == ("warning", True, True)
+    [(level, message)] = check_results(await shards("check", "--json"), "server")
+    assert (level, "up to 208 " in message, "lower database.max_awake" in message) == ("warning", True, True)
 
 
 async def test_check_warns_if_the_database_list_query_runs_on_a_database_that_should_sleep(
@@ -148,6 +148,6 @@ async def test_check_warns_if_the_database_list_query_runs_on_a_database_that_sh
             text for _, text in check_results(await shards("check", "--json"), "sleep") if "databases.listed" in text
         ]
 
-    [sentence] = await warnings(dsns["north"], sleep_after_s=60)
-    assert "databases.listed query in one every 10 s" in sentence
+    [message] = await warnings(dsns["north"], sleep_after_s=60)
+    assert "databases.listed query in one every 10 s" in message
     assert await warnings(dsns["south"], sleep_after_s=60) == await warnings(dsns["north"]) == []

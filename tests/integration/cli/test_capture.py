@@ -59,7 +59,7 @@ async def test_capture_example_for_an_empty_table_has_null_values_and_inserts_no
 
 
 @pytest.mark.parametrize(
-    ("line", "sentence"),
+    ("line", "message"),
     [
         ("add app.orders --user capture_writer", "does not own app.orders: pass --user capture_owner"),
         ("add Nothing", "table Nothing was not found in the search_path of capture_owner (app)"),
@@ -72,9 +72,9 @@ async def test_capture_example_for_an_empty_table_has_null_values_and_inserts_no
         ("dismiss orders", "app.orders is not captured"),
     ],
 )
-async def test_invalid_capture_command_is_rejected_with_the_cause(run: Relay, line, sentence):
+async def test_invalid_capture_command_is_rejected_with_the_cause(run: Relay, line, message):
     result = await run("capture", *line.split(), user="capture_owner")
-    assert (result.code, sentence in result.err) == (5, True), result.err
+    assert (result.code, message in result.err) == (5, True), result.err
 
 
 async def test_capture_add_fails_while_a_writer_holds_a_lock_on_the_table(run: Relay, shop: Shop):
@@ -125,12 +125,12 @@ async def test_check_reports_capture_problems_with_the_documented_level_and_mess
     # The remaining problems are tested in tests/integration/schema/test_capture_tools.py and related files.
     here = ('`"disabled"`', '`"column_gone"`', '`"key_changed"`', '`"no_subscriber"`', '`"snapshot_unfinished"`', "")
     rows = [row for row in table(PAGE, "Message contains") if row[2] in here]
-    for (level, sentence), (words, documented, *_) in zip(found, rows, strict=True):
-        assert (level, inline_code(words)[0] in sentence) == (documented, True), sentence
+    for (level, message), (words, documented, *_) in zip(found, rows, strict=True):
+        assert (level, inline_code(words)[0] in message) == (documented, True), message
     assert "no destination subscribes to orders.updated, orders.deleted, so" in found[3][1]
     listed = await run("capture")
     assert "disabled, column gone, key changed, no subscriber, snapshot unfinished" in listed.out
-    assert listed.err.splitlines() == [f"relay: {sentence}" for _, sentence in found]
+    assert listed.err.splitlines() == [f"relay: {message}" for _, message in found]
 
 
 def test_every_kind_of_capture_problem_is_documented():
@@ -151,8 +151,8 @@ async def test_advice_for_a_renamed_column_suggests_a_snapshot_only_if_data_was_
     run: Relay, shop: Shop, options, loses_data
 ):
     shop.owner.execute(f"SELECT outbox.capture('orders', {options}); ALTER TABLE orders RENAME total TO sum")
-    [(_, sentence)] = await findings(run)
-    assert re.findall("snapshot[^`]*", sentence) == ["snapshot app.orders --destination NAME"] * loses_data
+    [(_, message)] = await findings(run)
+    assert re.findall("snapshot[^`]*", message) == ["snapshot app.orders --destination NAME"] * loses_data
 
 
 @pytest.mark.parametrize(("options", "shown"), [((), "any"), (("--changed", "total"), "total")])
@@ -164,11 +164,11 @@ async def test_capture_list_shows_the_columns_that_cause_update_events(run: Rela
 
 async def test_swapped_table_is_reported_by_check_and_status_commands_and_rejects_snapshots(run: Relay, shop: Shop):
     shop.owner.execute(f"SELECT outbox.capture('orders'); {SWAP}")
-    [(level, sentence)] = await findings(run)
-    assert (level, "has replaced app.retired" in sentence) == ("fault", True)
+    [(level, message)] = await findings(run)
+    assert (level, "has replaced app.retired" in message) == ("fault", True)
     assert "capture_broken" in (await run("status", "--json")).out
     refused = await run("capture", "snapshot", "retired", *OWNER)
-    assert (refused.code, refused.err) == (5, f"relay: {sentence}\n")
+    assert (refused.code, refused.err) == (5, f"relay: {message}\n")
 
 
 async def test_rows_omitted_from_events_are_counted_and_check_reports_the_reason(run: Relay, shop: Shop):
@@ -185,9 +185,9 @@ async def test_rows_omitted_from_events_are_counted_and_check_reports_the_reason
     shop.owner.execute('INSERT INTO orders VALUES (4, \'"omitted": true, "omitted_because": "no"}\')')
     shop.owner.execute(r"""INSERT INTO outbox.job (topic, payload) VALUES ('orders.created', '"\u0000"')""")
     assert (await run("capture", "--json")).json["omitted"] == 3
-    [(level, sentence)] = await findings(run)
-    assert (level, "from 3 events of app.orders" in sentence) == ("warning", True)
-    assert "because a value cannot become JSON: permission denied for schema gis" in sentence
+    [(level, message)] = await findings(run)
+    assert (level, "from 3 events of app.orders" in message) == ("warning", True)
+    assert "because a value cannot become JSON: permission denied for schema gis" in message
 
 
 async def test_capture_add_with_a_new_topic_warns_about_the_existing_subscribers(run: Relay, shop: Shop):

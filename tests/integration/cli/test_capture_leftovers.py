@@ -49,8 +49,8 @@ async def leftovers(shop: Shop) -> list[str]:
         return [each.sentence for each in await check_leftover_triggers(database)]
 
 
-def statements(sentence: str) -> bytes:
-    return sentence.split(" run: ", 1)[1].encode()
+def statements(message: str) -> bytes:
+    return message.split(" run: ", 1)[1].encode()
 
 
 def tables_with_triggers(shop: Shop) -> set[str]:
@@ -98,8 +98,8 @@ async def test_detached_partition_can_be_restored_elsewhere_after_running_the_pr
 async def test_printed_sql_removes_exactly_the_leftover_triggers(shop: Shop, setup: str, removed: set[str]) -> None:
     shop.owner.execute(PARTITIONED + setup)
     before = tables_with_triggers(shop)
-    for sentence in await leftovers(shop):
-        shop.owner.execute(statements(sentence))
+    for message in await leftovers(shop):
+        shop.owner.execute(statements(message))
     assert before - tables_with_triggers(shop) == removed
 
 
@@ -125,9 +125,9 @@ async def test_trigger_in_use_is_not_listed_as_a_leftover(shop: Shop, setup: str
 
 async def test_check_suggests_recapturing_a_table_that_lost_its_capture_definition(shop: Shop) -> None:
     shop.owner.execute(f"{CAPTURE} DROP TRIGGER outbox_capture ON orders")
-    [sentence] = await leftovers(shop)
-    assert "capture-fault" in sentence
-    assert "capture the table again" in sentence
+    [message] = await leftovers(shop)
+    assert "capture-fault" in message
+    assert "capture the table again" in message
 
 
 async def test_printed_sql_finalizes_an_interrupted_detach_before_dropping_the_trigger(shop: Shop) -> None:
@@ -139,8 +139,8 @@ async def test_printed_sql_finalizes_an_interrupted_detach_before_dropping_the_t
         shop.owner.execute("ALTER TABLE orders DETACH PARTITION low CONCURRENTLY")
     shop.writer.execute("COMMIT")
     shop.owner.execute("RESET lock_timeout")
-    [sentence] = await leftovers(shop)
-    shop.owner.execute(statements(sentence))
+    [message] = await leftovers(shop)
+    shop.owner.execute(statements(message))
     assert tables_with_triggers(shop) == {"orders", "high"}
 
 
@@ -148,9 +148,9 @@ async def test_each_table_owner_can_run_the_printed_sql_without_outbox_privilege
     shop.owner.execute(f"{PARTITIONED} {CAPTURE} {DETACH}")
     shop.admin.execute("ALTER TABLE high OWNER TO capture_writer")
     shop.owner.execute("SELECT outbox.stop_capture('orders')")
-    for owner, sentence in zip(("capture_owner", "capture_writer"), await leftovers(shop), strict=True):
-        assert f"as {owner} " in sentence
-        shop.connect(owner).execute(statements(sentence))
+    for owner, message in zip(("capture_owner", "capture_writer"), await leftovers(shop), strict=True):
+        assert f"as {owner} " in message
+        shop.connect(owner).execute(statements(message))
     assert tables_with_triggers(shop) == set()
 
 
@@ -192,8 +192,8 @@ async def test_one_warning_covers_the_leftover_triggers_of_hundreds_of_tables(sh
         "".join(f"CREATE TABLE p{n} PARTITION OF orders FOR VALUES FROM ({n}) TO ({n + 1});" for n in numbers)
     )
     shop.owner.execute(CAPTURE + "".join(f"ALTER TABLE orders DETACH PARTITION p{n};" for n in numbers))
-    [sentence] = await leftovers(shop)
-    shop.owner.execute(statements(sentence))
+    [message] = await leftovers(shop)
+    shop.owner.execute(statements(message))
     assert tables_with_triggers(shop) == {"orders", "low", "high"}
 
 

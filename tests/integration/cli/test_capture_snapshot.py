@@ -49,21 +49,21 @@ def finish(shop: Shop) -> None:
 
 
 @contextlib.asynccontextmanager
-async def waiting(shop: Shop, folder, sentence: str, *options: str, **variables: str):
-    """Starts the snapshot command and yields its process once `sentence` appears on stderr."""
+async def waiting(shop: Shop, folder, message: str, *options: str, **variables: str):
+    """Starts the snapshot command and yields its process once `message` appears on stderr."""
     environment = {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS, **variables}
     started = await start_relay([*SNAPSHOT, *options], environment, folder)
     try:
-        await wait_for_stderr(started, sentence)
+        await wait_for_stderr(started, message)
         yield started
     finally:
         started.process.kill()
         await started.ended()
 
 
-async def wait_for_stderr(started, sentence: str) -> None:
+async def wait_for_stderr(started, message: str) -> None:
     lines = []
-    while sentence not in "".join(lines):
+    while message not in "".join(lines):
         lines.append((await started.stderr.readline()).decode())
         assert lines[-1], lines
 
@@ -158,7 +158,7 @@ async def test_snapshot_names_its_recipients_before_sending(run: Relay, shop: Sh
 
 
 @pytest.mark.parametrize(
-    ("change", "options", "sentence"),
+    ("change", "options", "message"),
     [
         ("SELECT", ("--destination", "serach"), "serach is not registered"),
         ("UPDATE outbox.destination SET retired_at = now()", ("--destination", "search"), "or is retired"),
@@ -168,12 +168,12 @@ async def test_snapshot_names_its_recipients_before_sending(run: Relay, shop: Sh
     ],
 )
 async def test_snapshot_that_would_be_incomplete_is_rejected_and_sends_nothing(
-    run: Relay, shop: Shop, change, options, sentence
+    run: Relay, shop: Shop, change, options, message
 ):
     fill(shop, 2)
     shop.admin.execute(change)
     result = await run(*SNAPSHOT, *options)
-    assert (result.code, sentence in result.err) == (5, True), result.err
+    assert (result.code, message in result.err) == (5, True), result.err
     assert shop.events() == []
 
 

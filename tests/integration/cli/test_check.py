@@ -17,7 +17,7 @@ from tests.support.pooler import pgbouncer
 from tests.support.queries import Connection, rows
 
 
-def verdicts(result: Result) -> dict[str, tuple[str, str]]:
+def results_by_subject(result: Result) -> dict[str, tuple[str, str]]:
     """Returns the level and message of the most severe check result for each subject."""
     worst: dict[str, tuple[str, str]] = {}
     for each in sorted(result.lines, key=lambda each: ("ok", "warning", "fault").index(each["level"])):
@@ -27,7 +27,7 @@ def verdicts(result: Result) -> dict[str, tuple[str, str]]:
 
 
 def levels(result: Result) -> dict[str, str]:
-    return {subject: level for subject, (level, _) in verdicts(result).items()}
+    return {subject: level for subject, (level, _) in results_by_subject(result).items()}
 
 
 @pytest.mark.parametrize(("mode", "effect"), [("error", "errors"), ("warn", "warnings")])
@@ -41,7 +41,7 @@ async def test_check_warns_about_strict_mode_but_reports_no_drift(
     finally:
         await connection.execute("SELECT outbox.set_strict_mode('off')")
     assert (result.code, levels(result)["schema difference"], levels(result)["strict mode"]) == (0, "ok", "warning")
-    assert f"mistakes cause {effect}" in verdicts(result)["strict mode"][1]
+    assert f"mistakes cause {effect}" in results_by_subject(result)["strict mode"][1]
 
 
 async def test_check_reports_the_trigger_that_a_schema_only_dump_leaves(relay: Relay, connection: Connection) -> None:
@@ -62,7 +62,9 @@ async def test_check_passes_after_a_first_deployment(relay: Relay) -> None:
         ["configuration", "connections", "memory", "database", "schema", "privileges", "clock", "tables", "registry"],
         "ok",
     ) | {"compression": "ok", "listen": "ok", "served": "warning", "two-phase": "warning"}
-    assert "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in verdicts(result)["configuration"][1]
+    assert (
+        "longest deadline 15 s < drain 25 s < grace 40 s, lease 60 s" in results_by_subject(result)["configuration"][1]
+    )
     text = await relay("check")
     starts = [[each["level"], f"{each['subject']}:"] for each in result.lines]
     assert [line.split()[:2] for line in text.out.splitlines()] == starts
@@ -74,13 +76,13 @@ async def test_check_warns_about_an_unfinished_backfill_until_it_is_aborted(
     await connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('search', 'billing', 1, 2)"
     )
-    level, sentence = verdicts(await relay("check", "--json"))["backfill"]
+    level, message = results_by_subject(await relay("check", "--json"))["backfill"]
     assert level == "warning"
-    assert "`relay backfill search --from billing`" in sentence
-    assert "`relay backfill search --abort`" in sentence
+    assert "`relay backfill search --from billing`" in message
+    assert "`relay backfill search --abort`" in message
     assert (await relay("backfill", "search", "--abort", "--since", "1h")).code == 2
     assert (await relay("backfill", "search", "--abort", "--json")).json == {"destination": "search", "removed": 0}
-    assert "backfill" not in verdicts(await relay("check", "--json"))
+    assert "backfill" not in results_by_subject(await relay("check", "--json"))
 
 
 async def test_check_fails_if_the_lease_is_too_short_for_the_delivery_deadline(relay: Relay, configured: Path) -> None:
@@ -108,9 +110,9 @@ async def test_check_lists_the_ignored_url_parameters_without_their_values(relay
     url = f"{database}?schema=private&connect_timeout=9&connection_limit=5"
     result = await relay("check", "--json", RELAY_DATABASE_DSN=url, RELAY_DATABASE_LISTEN_DSN=url)
     assert (result.code, levels(result)["listen"]) == (0, "ok")
-    level, sentence = verdicts(result)["connection string"]
+    level, message = results_by_subject(result)["connection string"]
     assert level == "ok"
-    assert sentence == (
+    assert message == (
         "database.dsn, database.listen_dsn: ignoring parameters that only configure the application's client: "
         "connection_limit, schema"
     )
@@ -118,7 +120,7 @@ async def test_check_lists_the_ignored_url_parameters_without_their_values(relay
 
 async def test_no_verify_mode_is_reported_and_never_connects_without_tls(relay: Relay, database: str) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=f"{database}?sslmode=no-verify")
-    assert "the server's identity is not verified" in verdicts(result)["connection string"][1]
+    assert "the server's identity is not verified" in results_by_subject(result)["connection string"][1]
     assert any("SSL was required" in each["sentence"] for each in result.lines if each["level"] == "fault")
 
 
@@ -168,7 +170,7 @@ async def test_check_fails_if_the_drain_time_exceeds_the_termination_grace_perio
 async def test_check_continues_after_an_unreadable_secret(relay: Relay) -> None:
     result = await relay("check", "--json", SIGNING="")
     assert result.code == 1
-    found = verdicts(result)
+    found = results_by_subject(result)
     assert found["configuration"][0] == "fault"
     assert "SIGNING" in found["configuration"][1]
     assert found["listen"][0] == "ok"
@@ -183,10 +185,10 @@ def test_check_fails_if_the_local_clock_differs_from_the_database_clock(
     done = subprocess.run(command, env={**environment, **SECRETS}, capture_output=True, text=True, check=False)
     result = Result(done.returncode, done.stdout, done.stderr)
     assert result.code == 1
-    level, sentence = verdicts(result)["clock"]
+    level, message = results_by_subject(result)["clock"]
     assert level == "fault"
     # The measured offset can be wrong by up to half the round-trip time.
-    assert re.search(r"\b(59|60)\d s behind the database's", sentence)
+    assert re.search(r"\b(59|60)\d s behind the database's", message)
 
 
 async def test_check_warns_if_two_destinations_share_a_receiver_without_key_suffix(
@@ -195,7 +197,7 @@ async def test_check_warns_if_two_destinations_share_a_receiver_without_key_suff
     configure(configured, "    key_suffix: search\n", "")
     result = await relay("check", "--json")
     assert result.code == 0
-    assert verdicts(result)["configuration"][0] == "warning"
+    assert results_by_subject(result)["configuration"][0] == "warning"
 
 
 async def test_check_fails_if_the_database_is_unreachable(relay: Relay) -> None:
@@ -204,17 +206,17 @@ async def test_check_fails_if_the_database_is_unreachable(relay: Relay) -> None:
         port = closed.getsockname()[1]
         result = await relay("check", "--json", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@127.0.0.1:{port}/app")
     assert result.code == 1
-    level, sentence = verdicts(result)["database"]
+    level, message = results_by_subject(result)["database"]
     assert level == "fault"
-    assert str(port) in sentence
-    assert "schema" not in verdicts(result)
+    assert str(port) in message
+    assert "schema" not in results_by_subject(result)
 
 
 async def test_check_fails_if_the_database_has_no_outbox_schema(relay: Relay, new_database: str) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=new_database)
     assert result.code == 1
-    assert verdicts(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
-    assert "privileges" not in verdicts(result)
+    assert results_by_subject(result)["schema"] == ("fault", "the database has no outbox schema; run `relay migrate`")
+    assert "privileges" not in results_by_subject(result)
 
 
 async def test_check_fails_if_a_migration_is_missing(relay: Relay, connection: Connection) -> None:
@@ -225,7 +227,7 @@ async def test_check_fails_if_a_migration_is_missing(relay: Relay, connection: C
     finally:
         await connection.execute("INSERT INTO outbox.migration VALUES (%s, %s, %s, %s, %s)", row)
     assert result.code == 1
-    assert verdicts(result)["schema"] == ("fault", f"missing migrations: {row[1]}; run `relay migrate`")
+    assert results_by_subject(result)["schema"] == ("fault", f"missing migrations: {row[1]}; run `relay migrate`")
 
 
 @pytest.mark.parametrize(
@@ -243,21 +245,21 @@ async def test_check_fails_if_the_database_user_lacks_grants(
     dsn = await _user(connection, database, grants)
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
     assert result.code == 1
-    level, sentence = verdicts(result)["privileges"]
+    level, message = results_by_subject(result)["privileges"]
     assert level == "fault"
-    assert lacks in sentence
-    assert ": GRANT outbox_relay TO " in sentence
-    assert "registry" not in verdicts(result)
+    assert lacks in message
+    assert ": GRANT outbox_relay TO " in message
+    assert "registry" not in results_by_subject(result)
 
 
 async def test_check_does_not_suggest_granting_outbox_relay_to_a_read_only_user(
     relay: Relay, connection: Connection, database: str
 ) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_DSN=await _user(connection, database, "outbox_reader"))
-    level, sentence = verdicts(result)["privileges"]
-    assert (result.code, level, "cannot run a replica" in sentence) == (1, "fault", True)
-    assert not any("outbox_relay" in sentence for _, sentence in verdicts(result).values())
-    assert "registry" in verdicts(result)
+    level, message = results_by_subject(result)["privileges"]
+    assert (result.code, level, "cannot run a replica" in message) == (1, "fault", True)
+    assert not any("outbox_relay" in message for _, message in results_by_subject(result).values())
+    assert "registry" in results_by_subject(result)
 
 
 async def test_outbox_relay_role_has_enough_privileges_for_sync_and_check(
@@ -278,7 +280,7 @@ async def test_migrate_restores_the_grants_of_the_outbox_relay_role(
     result = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
     after_migrate = await relay("migrate")
     again = await relay("check", "--json", RELAY_DATABASE_DSN=dsn)
-    assert verdicts(result)["privileges"] == (
+    assert results_by_subject(result)["privileges"] == (
         "fault",
         (
             "this user lacks SELECT, UPDATE and DELETE on outbox.job: the role outbox_relay has lost these grants: "
@@ -286,7 +288,7 @@ async def test_migrate_restores_the_grants_of_the_outbox_relay_role(
         ),
     )
     assert after_migrate.out == "restored the grants of schema outbox\n"
-    assert verdicts(again)["privileges"][0] == "ok"
+    assert results_by_subject(again)["privileges"][0] == "ok"
 
 
 async def test_check_fails_if_row_level_security_hides_jobs(
@@ -302,13 +304,13 @@ async def test_check_fails_if_row_level_security_hides_jobs(
         await connection.execute("ALTER TABLE outbox.job DISABLE ROW LEVEL SECURITY")
         await connection.execute("GRANT EXECUTE ON FUNCTION outbox.schedule TO outbox_producer")
     assert (mine.code, owners.code) == (1, 0)
-    level, sentence = verdicts(mine)["tables"]
-    assert (level, sentence.startswith("row-level security hides rows of outbox.job from this user: ")) == (
+    level, message = results_by_subject(mine)["tables"]
+    assert (level, message.startswith("row-level security hides rows of outbox.job from this user: ")) == (
         "fault",
         True,
     )
-    level, sentence = verdicts(owners)["tables"]
-    assert (level, "producers can insert only rows that a policy allows" in sentence) == ("warning", True)
+    level, message = results_by_subject(owners)["tables"]
+    assert (level, "producers can insert only rows that a policy allows" in message) == ("warning", True)
 
 
 async def test_check_fails_if_the_job_sequence_would_reuse_an_id(relay: Relay, connection: Connection) -> None:
@@ -317,29 +319,29 @@ async def test_check_fails_if_the_job_sequence_would_reuse_an_id(relay: Relay, c
         await connection.execute(insert)
     await connection.execute("ALTER TABLE outbox.job ALTER id RESTART")
     result = await relay("check", "--json")
-    level, sentence = verdicts(result)["tables"]
+    level, message = results_by_subject(result)["tables"]
     assert (result.code, level) == (1, "fault")
-    assert (await relay(sentence.partition("run `relay ")[2].rstrip("`"))).code == 0
-    assert verdicts(await relay("check", "--json"))["tables"][0] == "ok"
+    assert (await relay(message.partition("run `relay ")[2].rstrip("`"))).code == 0
+    assert results_by_subject(await relay("check", "--json"))["tables"][0] == "ok"
     assert await rows(connection, insert) > [(5,)]
 
 
 async def test_check_warns_about_notify_if_the_server_allows_prepared_transactions(
     relay: Relay, configured: Path
 ) -> None:
-    level, sentence = verdicts(await relay("check", "--json"))["two-phase"]
-    assert (level, "set replica.notify to false" in sentence) == ("warning", True)
+    level, message = results_by_subject(await relay("check", "--json"))["two-phase"]
+    assert (level, "set replica.notify to false" in message) == ("warning", True)
     configure(configured, more="replica: {notify: false}\n")
-    assert "two-phase" not in verdicts(await relay("check", "--json"))
+    assert "two-phase" not in results_by_subject(await relay("check", "--json"))
 
 
 async def test_check_fails_if_the_routing_trigger_is_disabled(relay: Relay, connection: Connection) -> None:
     await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_route")
     result = await relay("check", "--json")
-    level, sentence = verdicts(result)["tables"]
+    level, message = results_by_subject(result)["tables"]
     assert (result.code, level) == (1, "fault")
-    await connection.execute(sentence.partition("does not fire: ")[2].encode())
-    assert verdicts(await relay("check", "--json"))["tables"][0] == "ok"
+    await connection.execute(message.partition("does not fire: ")[2].encode())
+    assert results_by_subject(await relay("check", "--json"))["tables"][0] == "ok"
 
 
 async def test_check_warns_if_registered_destinations_differ_from_the_configuration(
@@ -350,7 +352,7 @@ async def test_check_warns_if_registered_destinations_differ_from_the_configurat
     configure(configured, "  search:", "  finder:")
     result = await relay("check", "--json")
     assert result.code == 0
-    assert verdicts(result)["registry"] == (
+    assert results_by_subject(result)["registry"] == (
         "warning",
         (
             "configured, not registered: finder; run `relay sync`; registered, not configured: search; if this "
@@ -359,8 +361,8 @@ async def test_check_warns_if_registered_destinations_differ_from_the_configurat
         ),
     )
     configure(configured, "[order.paid]", "[order.shipped]")
-    level, sentence = verdicts(await relay("check", "--json"))["registry"]
-    assert (level, sentence.split(";")[0]) == ("warning", "registered with different topics or on_dead: billing")
+    level, message = results_by_subject(await relay("check", "--json"))["registry"]
+    assert (level, message.split(";")[0]) == ("warning", "registered with different topics or on_dead: billing")
 
 
 @pytest.mark.needs("pgbouncer")
@@ -371,10 +373,10 @@ async def test_check_warns_about_listen_through_a_pooler(
     with pgbouncer(sandbox, database) as pooled:
         result = await relay("check", "--json", **{key: pooled})
     assert result.code == 0
-    level, sentence = verdicts(result)["listen"]
+    level, message = results_by_subject(result)["listen"]
     assert level == "warning"
-    assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}, probably" in sentence
-    assert verdicts(result)["privileges"][0] == "ok"
+    assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}, probably" in message
+    assert results_by_subject(result)["privileges"][0] == "ok"
 
 
 @pytest.mark.needs("pgbouncer")
@@ -389,14 +391,14 @@ async def test_check_accepts_a_pooler_if_listen_is_direct_or_disabled(
 
 async def test_check_warns_if_listen_dsn_points_to_another_database(relay: Relay, new_database: str) -> None:
     ran = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN=new_database)
-    assert verdicts(ran)["listen"][0] == "warning"
+    assert results_by_subject(ran)["listen"][0] == "warning"
 
 
 async def test_check_fails_if_listen_dsn_is_unreachable(relay: Relay) -> None:
     result = await relay("check", "--json", RELAY_DATABASE_LISTEN_DSN="postgresql://relay:hunter2@127.0.0.1:1/app")
     assert result.code == 1
-    level, sentence = verdicts(result)["listen"]
-    assert (level, sentence.startswith("database.listen_dsn at 127.0.0.1:1 cannot be reached: ")) == ("fault", True)
+    level, message = results_by_subject(result)["listen"]
+    assert (level, message.startswith("database.listen_dsn at 127.0.0.1:1 cannot be reached: ")) == ("fault", True)
 
 
 async def test_check_fails_for_an_invalid_connection_string(relay: Relay) -> None:
@@ -429,7 +431,7 @@ async def test_check_shows_the_connection_budget_and_warns_if_max_in_flight_does
 ) -> None:
     configure(configured, more="replica: {connection_budget: 80}\n")
     shown = "a budget of 80 connections to receivers, set by replica.connection_budget"
-    assert verdicts(await relay("check", "--json"))["connections"] == ("ok", shown)
+    assert results_by_subject(await relay("check", "--json"))["connections"] == ("ok", shown)
     configure(configured, more="    max_in_flight: 71\nreplica: {connection_budget: 80}\n")
     too_wide = f"search has a max_in_flight of 71, but one destination gets at most 70 of {shown}"
-    assert verdicts(await relay("check", "--json"))["connections"] == ("warning", too_wide)
+    assert results_by_subject(await relay("check", "--json"))["connections"] == ("warning", too_wide)

@@ -53,8 +53,8 @@ def server_context(issuer=CA):
     ],
 )
 def test_certificate_expiry_warning_period_depends_on_the_certificate_lifetime(tmp_path, start_days, end_days, levels):
-    verdicts = check_destination_certificates(bank(issue(tmp_path, start_days, end_days)), time.time())
-    assert [each.level for each in verdicts] == levels
+    results = check_destination_certificates(bank(issue(tmp_path, start_days, end_days)), time.time())
+    assert [each.level for each in results] == levels
 
 
 async def test_check_fails_for_an_expired_certificate(relay, configured, tmp_path):
@@ -66,17 +66,18 @@ async def test_check_fails_for_an_expired_certificate(relay, configured, tmp_pat
 
 def test_check_warns_about_the_database_certificate(configured, tmp_path):
     configured.write_text(f"database: {{dsn: 'sslcert={issue(tmp_path, -9, -1).client_certificate_file}'}}")
-    verdicts, _ = check_configuration(load(configured, {}))
-    assert [each.level for each in verdicts if "for the database expired" in each.sentence] == ["warning"]
+    results, _ = check_configuration(load(configured, {}))
+    assert [each.level for each in results if "for the database expired" in each.sentence] == ["warning"]
 
 
 @pytest.mark.parametrize(
-    ("answer", "issuer", "is_cause"), [(400, CA, True), (204, CA, False), (500, CA, False), (204, trustme.CA(), False)]
+    ("status_code", "issuer", "is_cause"),
+    [(400, CA, True), (204, CA, False), (500, CA, False), (204, trustme.CA(), False)],
 )
 async def test_ping_reports_an_expired_certificate_as_the_likely_cause_only_when_plausible(
-    tmp_path, answer, issuer, is_cause
+    tmp_path, status_code, issuer, is_cause
 ):
-    async with Receiver(status(answer), tls=server_context(issuer)) as receiver:
+    async with Receiver(status(status_code), tls=server_context(issuer)) as receiver:
         pinged = await ping(bank(issue(tmp_path, -9, -1), receiver.port), "bank")
     assert "client certificate for bank expired" in pinged.advice
     assert ("likely cause" in pinged.advice) == is_cause

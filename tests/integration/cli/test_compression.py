@@ -98,8 +98,8 @@ async def test_enable_names_the_owner_if_the_user_cannot_alter_the_table(relay: 
 
 
 async def test_check_suggests_compression_only_when_no_older_replica_runs(relay: Relay, dsn):
-    [(level, sentence)] = await checked(relay, dsn)
-    assert (level, "`relay compression enable`" in sentence) == ("ok", True)
+    [(level, message)] = await checked(relay, dsn)
+    assert (level, "`relay compression enable`" in message) == ("ok", True)
     await run(dsn, OLD_REPLICA)
     assert await checked(relay, dsn) == []
 

@@ -21,7 +21,7 @@ from tests.integration.cli.races import (
     pause_discards,
     settle_without_commit,
 )
-from tests.integration.cli.running import Relay, run_and_answer
+from tests.integration.cli.running import Relay, run_with_prompt
 from tests.support.queries import Connection, rows
 from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
@@ -170,7 +170,7 @@ async def test_redrive_and_discard_succeed_when_no_job_matches(relay: Relay, ver
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "message"),
     [
         (["--yes"], "nothing selected: pass IDs, a filter such as --destination, or --all"),
         (["1", "--all", "--yes"], "IDs, filters and --all cannot be combined"),
@@ -182,22 +182,22 @@ async def test_redrive_and_discard_succeed_when_no_job_matches(relay: Relay, ver
     ],
 )
 async def test_invalid_discard_arguments_are_a_usage_error(
-    relay: Relay, insert: Insert, connection: Connection, arguments: list[str], sentence: str
+    relay: Relay, insert: Insert, connection: Connection, arguments: list[str], message: str
 ) -> None:
     job = await insert(**SKIPPED)
     result = await relay("dead", "discard", *arguments)
     assert (result.code, result.out) == (2, "")
-    assert sentence in result.err
+    assert message in result.err
     assert await job_statuses(connection, job) == ["dead"]
 
 
-@pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "pending"), ("n", 1, "dead")])
+@pytest.mark.parametrize(("reply", "code", "status"), [("y", 0, "pending"), ("n", 1, "dead")])
 async def test_redrive_shows_the_counts_before_asking_for_confirmation(
-    insert: Insert, connection: Connection, database: str, configured: Path, answer: str, code: int, status: str
+    insert: Insert, connection: Connection, database: str, configured: Path, reply: str, code: int, status: str
 ) -> None:
     job = await insert(**SKIPPED)
-    ended, out, err = await run_and_answer(
-        answer, "dead", "redrive", "--all", "--json", database=database, configured=configured
+    ended, out, err = await run_with_prompt(
+        reply, "dead", "redrive", "--all", "--json", database=database, configured=configured
     )
     assert err.startswith("1 matched: 1 would be redriven (billing 1)\nRedrive 1 job? [y/N]: ")
     assert (ended, bool(out)) == (code, code == 0)

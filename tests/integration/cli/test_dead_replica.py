@@ -42,12 +42,12 @@ def reject_first_attempt(*sequences: int) -> object:
     """Returns a handler that responds with 400 to the first attempt of these jobs, and with 204 otherwise."""
     left = set(sequences)
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         first = arrival.sequence in left
         left.discard(arrival.sequence)
         return web.Response(status=400 if first else 204)
 
-    return answer
+    return respond
 
 
 async def test_only_out_of_order_deliveries_have_the_relay_redrive_header(
@@ -55,7 +55,7 @@ async def test_only_out_of_order_deliveries_have_the_relay_redrive_header(
 ) -> None:
     blocked = [await insert("billing", "order-1", key=f"b{n}") for n in range(3)]
     skipped = [await insert("search", "order-1", key=f"s{n}") for n in range(3)]
-    receiver.answer = reject_first_attempt(blocked[0], skipped[0])  # type: ignore[assignment]
+    receiver.responder = reject_first_attempt(blocked[0], skipped[0])  # type: ignore[assignment]
     replica = await installation.start()
     await replica.event("job_dead", destination="billing")
     await receiver.wait_until(lambda arrivals: sum(each.path == "/search" for each in arrivals) == 3)
@@ -91,7 +91,7 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     lane, it would log an error and fail the test.
     """
     jobs = [await insert("billing", f"order-{n % 4}") for n in range(48)]
-    receiver.answer = reject_first_attempt(*jobs)  # type: ignore[assignment]
+    receiver.responder = reject_first_attempt(*jobs)  # type: ignore[assignment]
     await installation.start_two()
     unfinished = "SELECT 1 FROM outbox.job WHERE status NOT IN ('done', 'discarded') LIMIT 1"
 
@@ -108,7 +108,7 @@ async def test_concurrent_redrives_and_discards_keep_lanes_in_order(
     statuses = Counter(row[0] for row in await rows(connection, "SELECT status FROM outbox.job"))
     redriven = await rows(connection, "SELECT job_id, count(*) FROM outbox.operation WHERE verb = 'redrive' GROUP BY 1")
     assert statuses == Counter(done=len(redriven), discarded=48 - len(redriven))
-    accepted = [each for each in oracle.from_arrivals(receiver.answered) if each.is_accepted]
+    accepted = [each for each in oracle.from_arrivals(receiver.completed) if each.is_accepted]
     # These redriven jobs hold their lanes, so check their order like that of any other delivery.
     assert oracle.inversions(replace(each, is_redrive=False) for each in accepted) == []
     assert len({each.lane for each in accepted}) == 4

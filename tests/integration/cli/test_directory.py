@@ -66,9 +66,9 @@ async def test_databases_named_in_the_config_come_first_and_listed_ones_keep_the
 )
 async def test_invalid_row_is_reported_and_valid_rows_are_used(listing, row, fault):
     found = await listing(rows("('good', 'good', 'one.DB.internal')", row, columns="name, dbname, host"))
-    [sentence] = found.faults
-    assert fault in sentence
-    assert "hunter2" not in sentence
+    [message] = found.faults
+    assert fault in message
+    assert "hunter2" not in message
     assert list(found.members) == ["north", "good"]
 
 

@@ -241,9 +241,9 @@ async def test_lock_timeout_message_omits_the_sql_text(database, connection):
         await connection.execute("LOCK outbox.job")
         with pytest.raises(psycopg.errors.LockNotAvailable) as raised:
             await pool.fetch("unrouted", {"cap": 1})
-    sentence = str(to_relay_error(raised.value))
-    assert "another session holds a lock" in sentence
-    assert "FROM" not in sentence
+    message = str(to_relay_error(raised.value))
+    assert "another session holds a lock" in message
+    assert "FROM" not in message
 
 
 async def test_invalid_connection_options_are_not_reported_as_an_unreachable_database(

@@ -48,7 +48,7 @@ async def test_unrouted_job_can_be_canceled(relay: Relay, insert: Insert, connec
 
 
 @pytest.mark.parametrize(
-    ("columns", "sentence"),
+    ("columns", "message"),
     [
         (RUNNING, "is running: an in-flight request cannot be cancelled"),
         (DONE, "was already delivered"),
@@ -57,13 +57,13 @@ async def test_unrouted_job_can_be_canceled(relay: Relay, insert: Insert, connec
     ids=["running", "done", "discarded"],
 )
 async def test_cancel_rejects_a_running_or_finished_job(
-    relay: Relay, insert: Insert, connection: Connection, columns: dict[str, str], sentence: str
+    relay: Relay, insert: Insert, connection: Connection, columns: dict[str, str], message: str
 ) -> None:
     job = await insert(entity_key="order-1", **columns)
     before = await job_statuses(connection, job)
     result = await relay("job", "cancel", str(job))
     assert (result.code, result.out) == (5, "")
-    assert f"job {job} {sentence}" in result.err
+    assert f"job {job} {message}" in result.err
     assert await job_statuses(connection, job) == before
     assert await rows(connection, "SELECT FROM outbox.operation") == []
 

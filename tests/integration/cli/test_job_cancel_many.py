@@ -8,7 +8,7 @@ from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.jobs.selection import Selection
 from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses
 from tests.integration.cli.output import expected_report
-from tests.integration.cli.running import Relay, run_and_answer
+from tests.integration.cli.running import Relay, run_with_prompt
 from tests.integration.paging import SmallPages
 from tests.support.queries import Connection, rows
 
@@ -118,10 +118,10 @@ async def test_bulk_cancel_skips_running_jobs_and_counts_them_as_rejected(
     await insert("search", **RUNNING)
     result = await relay("job", "cancel", "--destination", "billing", "--topic", "order.paid", "--yes", "--json")
     assert result.code == 5
-    sentence = "2 running: an in-flight request cannot be cancelled; try again later"
-    assert result.err == f"relay: {sentence}\n"
+    message = "2 running: an in-flight request cannot be cancelled; try again later"
+    assert result.err == f"relay: {message}\n"
     assert result.json == expected_report(
-        "cancel", matched=3, changed=1, refused=2, destinations={"billing": 1}, reasons=[sentence]
+        "cancel", matched=3, changed=1, refused=2, destinations={"billing": 1}, reasons=[message]
     )
     assert await job_statuses(connection, *running, *behind) == ["running", "running", "discarded", "blocked"]
 
@@ -189,7 +189,7 @@ async def test_bulk_cancel_records_the_actor_and_reason_for_each_job(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "message"),
     [
         (["--yes"], "nothing selected: pass an ID, a filter such as --destination, or --unrouted"),
         (["--limit", "1", "--yes"], "nothing selected: pass an ID, a filter such as --destination, or --unrouted"),
@@ -206,23 +206,23 @@ async def test_bulk_cancel_records_the_actor_and_reason_for_each_job(
     ],
 )
 async def test_invalid_cancel_arguments_are_a_usage_error_and_cancel_nothing(
-    relay: Relay, insert: Insert, connection: Connection, arguments: list[str], sentence: str
+    relay: Relay, insert: Insert, connection: Connection, arguments: list[str], message: str
 ) -> None:
     job = await insert(topic="a")
     assert job == 1
     result = await relay("job", "cancel", *arguments)
     assert (result.code, result.out) == (2, "")
-    assert sentence in result.err
+    assert message in result.err
     assert await job_statuses(connection, job) == ["pending"]
 
 
-@pytest.mark.parametrize(("answer", "code", "status"), [("y", 0, "discarded"), ("n", 1, "pending")])
+@pytest.mark.parametrize(("reply", "code", "status"), [("y", 0, "discarded"), ("n", 1, "pending")])
 async def test_bulk_cancel_shows_the_counts_before_asking_for_confirmation(
-    insert: Insert, connection: Connection, database: str, configured: Path, answer: str, code: int, status: str
+    insert: Insert, connection: Connection, database: str, configured: Path, reply: str, code: int, status: str
 ) -> None:
     job = await insert()
-    ended, out, err = await run_and_answer(
-        answer, "job", "cancel", "--destination", "billing", "--json", database=database, configured=configured
+    ended, out, err = await run_with_prompt(
+        reply, "job", "cancel", "--destination", "billing", "--json", database=database, configured=configured
     )
     assert err.startswith("1 matched: 1 would be cancelled (billing 1)\nCancel 1 job? [y/N]: ")
     assert (ended, bool(out)) == (code, code == 0)

@@ -20,7 +20,7 @@ from tests.integration.cli.jobs import (
     job_statuses,
     record_failure,
 )
-from tests.integration.cli.running import Relay, run_and_answer
+from tests.integration.cli.running import Relay, run_with_prompt
 from tests.integration.growth.meter import Execution, metered, relations
 from tests.integration.paging import SmallPages
 from tests.support.queries import Connection, rows
@@ -147,7 +147,7 @@ async def test_responses_of_a_deleted_job_are_erased_even_if_no_existing_job_mat
     await record_failure(connection, await insert(**ADA, **DONE), "422", response=ECHO)
     await connection.execute("TRUNCATE outbox.job")
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
-    await run_and_answer("", *command, database=database, configured=configured)
+    await run_with_prompt("", *command, database=database, configured=configured)
     assert await mentions(connection) == 0
 
 
@@ -277,7 +277,7 @@ async def test_erase_reports_a_locked_response_even_if_no_existing_job_matches(
     command = ("job", "erase", "--entity", "ada@example.com", "--why", "request 17")
     async with await psycopg.AsyncConnection.connect(database) as blocker:
         await blocker.execute("SELECT FROM outbox.attempt FOR SHARE")
-        code, _, err = await run_and_answer("", *command, database=database, configured=configured)
+        code, _, err = await run_with_prompt("", *command, database=database, configured=configured)
     assert (code, "1 deleted job were not cleared" in err) == (5, True)
 
 

@@ -15,7 +15,7 @@ from tests.integration.cli.running import SECRETS, Relay
 
 
 @pytest.mark.parametrize(
-    ("arguments", "sentence"),
+    ("arguments", "expected"),
     [
         (["--secret", SECRETS["SIGNING"]], "must be env:NAME or file:PATH, not the secret itself"),
         (["--secret", f"env:{SECRETS['SIGNING']}"], "contains a value instead of a name"),
@@ -31,13 +31,13 @@ from tests.integration.cli.running import SECRETS, Relay
     ],
 )
 def test_invalid_option_is_rejected_without_printing_the_secret(
-    monkeypatch: pytest.MonkeyPatch, arguments: list[str], sentence: str
+    monkeypatch: pytest.MonkeyPatch, arguments: list[str], expected: str
 ) -> None:
     monkeypatch.setenv("SHORT", "hunter2")
     with pytest.raises(click.UsageError) as error:
         main(["listen", *arguments], prog_name="relay", standalone_mode=False)
     message = error.value.format_message()
-    assert sentence in message
+    assert expected in message
     assert SECRETS["SIGNING"] not in message
     assert "hunter2" not in message
 

@@ -43,7 +43,7 @@ async def test_advice_for_a_bad_listen_dsn_names_the_setting_of_the_affected_dat
         "base_listen_dsn": "host=/nonexistent-folder",
     }
     configure(shards.file, more=f"databases: {json.dumps({'named': named, 'listed': listed})}")
-    north, south = (sentence for *_, sentence in found(await shards("check", "--json"), "listen"))
+    north, south = (message for *_, message in found(await shards("check", "--json"), "listen"))
     assert "fix databases.named.north.listen_dsn," in north
     assert south.startswith("databases.listed.base_listen_dsn at /nonexistent-folder")
 
@@ -64,13 +64,13 @@ async def test_check_warns_if_a_server_cannot_accept_the_connections_for_all_its
     shards: Shards, dsns: dict[str, str]
 ) -> None:
     shards.configure(dsns)
-    [(_, level, sentence)] = found(await shards("check", "--json"), "server")
+    [(_, level, message)] = found(await shards("check", "--json"), "server")
     assert level == "ok"
-    assert "1 replica can use up to 10 (per replica: 5 to each of 2 databases)" in sentence
+    assert "1 replica can use up to 10 (per replica: 5 to each of 2 databases)" in message
     shards.configure(dsns, pool_size=100)
-    [(_, level, sentence)] = found(await shards("check", "--json"), "server")
+    [(_, level, message)] = found(await shards("check", "--json"), "server")
     assert level == "warning"
-    assert "up to 202" in sentence
+    assert "up to 202" in message
 
 
 async def test_check_suggests_key_suffix_only_if_two_databases_share_an_idempotency_key(
@@ -81,8 +81,8 @@ async def test_check_suggests_key_suffix_only_if_two_databases_share_an_idempote
     add_job(dsns["south"], key="order-43-paid")
     assert found(await shards("check", "--json"), "keys") == []
     add_job(dsns["south"], key="order-42-paid")
-    [(_, level, sentence)] = found(await shards("check", "--json"), "keys")
+    [(_, level, message)] = found(await shards("check", "--json"), "keys")
     assert level == "warning"
-    assert "north and south both have a job for billing with the idempotency key order-42-paid" in sentence
+    assert "north and south both have a job for billing with the idempotency key order-42-paid" in message
     shards.file.write_text(shards.file.read_text().replace("retry:", 'key_suffix: "{database}"\n    retry:'))
     assert found(await shards("check", "--json"), "keys") == []

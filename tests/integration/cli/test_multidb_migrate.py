@@ -55,8 +55,8 @@ class FreezingProxy(TcpProxy):
     frozen = False
 
     async def _connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        answers, requests = await asyncio.open_connection("127.0.0.1", self.to)
-        await asyncio.gather(self._forward(reader, requests), self._forward(answers, writer))
+        replies, requests = await asyncio.open_connection("127.0.0.1", self.to)
+        await asyncio.gather(self._forward(reader, requests), self._forward(replies, writer))
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(ConnectionError):

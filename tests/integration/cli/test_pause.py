@@ -134,7 +134,7 @@ async def test_running_replicas_send_no_jobs_to_a_paused_destination_until_it_is
     async def finished() -> bool:
         return not await rows(connection, "SELECT FROM outbox.job WHERE destination = 'final' AND status <> 'dead'")
 
-    receiver.answer = refuse
+    receiver.responder = refuse
     final = {"permanent_statuses": [400], "max_in_flight": 1}
     installation.configure(
         {"billing": {"url": receiver.url("/billing")}, "final": {"url": receiver.url("/final"), **final}}

@@ -266,19 +266,19 @@ async def test_ping_treats_a_firewall_challenge_as_a_failure(relay: Relay, confi
 
 
 async def test_firewall_challenge_does_not_prove_that_signatures_are_verified(relay: Relay, configured: Path) -> None:
-    answers = iter([status(204), status(403, cf_mitigated="challenge")])
+    responders = iter([status(204), status(403, cf_mitigated="challenge")])
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
-        return await next(answers)(arrival)
+    async def respond(arrival: Arrival) -> web.StreamResponse:
+        return await next(responders)(arrival)
 
-    async with Receiver(answer) as receiver:
+    async with Receiver(respond) as receiver:
         point_at(configured, receiver.url())
         result = await relay("ping", "billing")
     assert "unknown whether the receiver verifies signatures" in result.out
 
 
 @pytest.mark.parametrize(
-    ("settings", "code", "sentence"),
+    ("settings", "code", "message"),
     [
         ("success_when: {contains: queued}", 0, "marked as delivered"),
         ("success_when: {contains: saved}", 1, "compare it with `success_when`"),
@@ -295,15 +295,15 @@ async def test_firewall_challenge_does_not_prove_that_signatures_are_verified(re
     ],
 )
 async def test_ping_applies_the_success_when_setting_unless_it_sends_an_options_request(
-    relay: Relay, configured: Path, settings: str, code: int, sentence: str
+    relay: Relay, configured: Path, settings: str, code: int, message: str
 ) -> None:
-    async def answer(_arrival: Arrival) -> web.Response:
+    async def respond(_arrival: Arrival) -> web.Response:
         return web.json_response({"access_token": "a-token", "token_type": "Bearer", "state": "queued"})
 
-    async with Receiver(answer) as receiver:
+    async with Receiver(respond) as receiver:
         configure(
             configured, more=f"  shop: {{url: 'URL', signed: false, {settings}}}\n".replace("URL", receiver.url())
         )
         result = await relay("ping", "shop")
     assert result.code == code
-    assert sentence in " ".join(result.out.split())
+    assert message in " ".join(result.out.split())

@@ -18,9 +18,11 @@ def configured(tmp_path, receiver):
     return file
 
 
-@pytest.mark.parametrize(("answer", "code"), [(204, 0), (405, 0), (404, 1), (401, 1)])
-async def test_ping_uses_http_options_if_the_requests_setting_has_no_relay_ping_entry(relay, receiver, answer, code):
-    receiver.answer = status(answer)
+@pytest.mark.parametrize(("status_code", "code"), [(204, 0), (405, 0), (404, 1), (401, 1)])
+async def test_ping_uses_http_options_if_the_requests_setting_has_no_relay_ping_entry(
+    relay, receiver, status_code, code
+):
+    receiver.responder = status(status_code)
     pinged = await relay("ping", "search")
     assert [(each.method, each.target, each.body) for each in receiver.arrivals] == [
         ("OPTIONS", "/docs?key=hunter2", b"")
@@ -29,9 +31,9 @@ async def test_ping_uses_http_options_if_the_requests_setting_has_no_relay_ping_
     assert "add an entry for relay.ping" in pinged.out
 
 
-@pytest.mark.parametrize("answer", [400, 403], ids=["as S3", "as API Gateway"])
-async def test_ping_explains_a_rejected_http_options_request_and_sends_no_other_request(relay, receiver, answer):
-    receiver.answer = status(answer)
+@pytest.mark.parametrize("status_code", [400, 403], ids=["as S3", "as API Gateway"])
+async def test_ping_explains_a_rejected_http_options_request_and_sends_no_other_request(relay, receiver, status_code):
+    receiver.responder = status(status_code)
     pinged = (await relay("ping", "search", "--json")).json
     assert (pinged["delivered"], [each.method for each in receiver.arrivals]) == (False, ["OPTIONS"])
     assert "may reject OPTIONS but still accept jobs" in pinged["advice"]
@@ -41,7 +43,7 @@ async def test_ping_uses_the_method_and_path_of_the_relay_ping_entry(relay, rece
     entry = "relay.ping: {method: PUT, path: /ping}"
     configured.write_text(configured.read_text().replace(ENTRIES, f"{ENTRIES}, {entry}"))
     assert (await relay("ping", "search", "--dry-run")).out.startswith(f"PUT {receiver.url('/docs/ping')}?…\n")
-    receiver.answer = status(405)
+    receiver.responder = status(405)
     pinged = (await relay("ping", "search", "--json")).json
     assert (pinged["method"], pinged["delivered"]) == ("PUT", False)
     assert "does not allow PUT at this path" in pinged["advice"]
@@ -88,9 +90,9 @@ async def test_sync_rejects_the_requests_setting_while_an_earlier_release_connec
     assert "replicas of an earlier release are running (visitor)" in (await relay("sync")).err
 
 
-@pytest.mark.parametrize("answer", [204, 405])
-async def test_ping_sent_with_http_options_is_not_reported_as_a_delivery(relay, receiver, answer):
-    receiver.answer = status(answer)
+@pytest.mark.parametrize("status_code", [204, 405])
+async def test_ping_sent_with_http_options_is_not_reported_as_a_delivery(relay, receiver, status_code):
+    receiver.responder = status(status_code)
     pinged = await relay("ping", "search")
     assert "delivered" not in pinged.out
     assert "credentials were not tested" in pinged.out

@@ -36,7 +36,7 @@ async def test_deleting_old_dead_letters_unblocks_their_entities(
     async def refuse(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=400 if arrival.body == b"1" else 204)
 
-    receiver.answer = refuse
+    receiver.responder = refuse
     shop = {"url": receiver.url("/"), "permanent_statuses": [400]}
     installation.configure({"shop": shop}, retention={"dead_s": 0.5, "sweep_s": 0.2})
     for number in (1, 2, 3):

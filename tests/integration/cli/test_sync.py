@@ -135,10 +135,10 @@ async def test_sync_reports_preexisting_jobs_and_suggests_commands_that_affect_o
         "INSERT INTO outbox.destination (name, topics, retired_at) VALUES ('search', '{t}', now())"
     )
     old = [await insert("search"), await insert("search", **DEAD, holds_lane="false")]
-    *_, sentence = (await relay("sync")).out.splitlines()
-    assert sentence.startswith("search inherits 1 waiting job, 1 dead letter from before this registration")
+    *_, message = (await relay("sync")).out.splitlines()
+    assert message.startswith("search inherits 1 waiting job, 1 dead letter from before this registration")
     new = await insert("search")
-    listing, *changes = (shlex.split(command)[1:] for command in re.findall("`(.*?)`", sentence))
+    listing, *changes = (shlex.split(command)[1:] for command in re.findall("`(.*?)`", message))
     assert sorted(each["id"] for each in (await relay(*listing, "--json")).lines) == old
     for command in changes:
         await relay(*command, "--yes")

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.operator.timers import SCAN_SIZE
-from tests.integration.cli.running import run_and_answer
+from tests.integration.cli.running import run_with_prompt
 from tests.integration.cli.shards import _second, dsns, query, shards
 from tests.support.queries import column, rows
 from tests.support.schema.rows import connected
@@ -83,7 +83,7 @@ async def test_timer_cancel_requires_a_filter_and_a_confirmation(relay, connecti
     cancel = ("timer", "cancel", "--tenant", "acme")
     assert [(await relay(*each)).code for each in (("timer", "cancel", "--yes"), cancel)] == [2, 2]
     assert (await relay(*cancel, "--dry-run")).out == "2 matched: 2 would be cancelled\n"
-    _, _, asked = await run_and_answer("n", *cancel, database=database, configured=configured)
+    _, _, asked = await run_with_prompt("n", *cancel, database=database, configured=configured)
     assert "Cancel 2 timers?" in asked
     assert await column(connection, NAMES) == list("abcd")
 
@@ -114,7 +114,7 @@ async def test_erase_without_the_discard_option_does_not_delete_a_timer(relay, c
 
 
 async def test_erase_confirms_deleting_a_timer_and_omits_its_name_from_the_audit_log(connection, database, configured):
-    code, out, asked = await run_and_answer("y", *ERASE, "--discard", database=database, configured=configured)
+    code, out, asked = await run_with_prompt("y", *ERASE, "--discard", database=database, configured=configured)
     assert (code, "Erase 0 jobs and 1 timer?" in asked) == (0, True)
     assert out.endswith("1 matched: 0 erased, 1 timer deleted\n")
     assert await column(connection, NAMES) == list("bcd")

@@ -22,9 +22,9 @@ async def test_check_fails_for_a_destination_left_by_a_rollback_until_it_is_reti
 ):
     await connection.execute(REGISTER, ["audit"])
     result = await relay("check", "--json")
-    [(level, sentence)] = unserved(result)
+    [(level, message)] = unserved(result)
     assert (result.code, level) == (1, "fault")
-    await relay(*sentence.split("`")[-2].split()[1:])
+    await relay(*message.split("`")[-2].split()[1:])
     result = await relay("check", "--json")
     assert (result.code, unserved(result)) == (0, [])
 
@@ -36,8 +36,8 @@ async def test_destination_that_is_still_being_deployed_causes_only_a_warning(re
     assert synced.code == 0
     assert "`relay sync --retire audit`" in remark
     result = await relay("check", "--json")
-    [(level, sentence)] = unserved(result)
-    assert (result.code, level, sentence.split()[0]) == (0, "warning", "audit")
+    [(level, message)] = unserved(result)
+    assert (result.code, level, message.split()[0]) == (0, "warning", "audit")
 
 
 async def test_destination_configured_only_on_other_replicas_counts_as_served(relay: Relay, connection: Connection):
@@ -58,6 +58,6 @@ async def test_check_warns_if_no_replica_is_running(relay: Relay, connection: Co
     await connection.execute(REGISTER, ["audit"])
     await connection.execute("UPDATE outbox.replica SET seen_at = now() - interval '1 min'")
     result = await relay("check", "--json")
-    [(level, sentence)] = unserved(result)
+    [(level, message)] = unserved(result)
     assert (result.code, level) == (0, "warning")
-    assert sentence.startswith("no replica is running")
+    assert message.startswith("no replica is running")

@@ -93,7 +93,7 @@ async def test_snapshot_wakes_the_database_while_waiting_for_deliveries(
 
     shop.admin.execute(RESET)
     fill(shop, 2)
-    replicas.answer = deliver
+    replicas.responder = deliver
     variables = {"RELAY_DATABASE_DSN": shop.dsn, **SECRETS, **sending_to(replicas.url(""))}
     done = await run_relay(*SNAPSHOT, "--backlog", "1", **variables)
     assert (done.code, len(shop.payloads())) == (0, 2)
@@ -119,7 +119,7 @@ FAILURES = {
 async def test_failed_wake_request_prints_one_warning_and_does_not_change_the_exit_code(
     shards: Shards, dsns: dict[str, str], replicas: Receiver, why: str
 ):
-    replicas.answer = FAILURES[why]
+    replicas.responder = FAILURES[why]
     shards.configure(dsns)
     shards.variables |= sending_to(replicas.url(""))
     done = await shards("pause", "billing")
@@ -146,8 +146,8 @@ async def test_wake_request_ignores_proxy_environment_variables(relay: Relay, re
 async def test_check_verifies_the_wake_url_and_token(relay: Relay, token: str, level: str, says: str):
     async with server.serve(wake.routes(TOKEN, lambda name: not name), host="127.0.0.1", port=0) as port:
         result = await relay("check", "--json", **sending_to(f"http://127.0.0.1:{port}", token))
-    [(found_level, sentence)] = check_results(result, "wake")
-    assert (result.code, found_level, says in sentence) == (0, level, True)
+    [(found_level, message)] = check_results(result, "wake")
+    assert (result.code, found_level, says in message) == (0, level, True)
 
 
 async def test_check_only_warns_if_the_wake_url_is_unreachable(relay: Relay):

@@ -33,6 +33,6 @@ async def test_oracle_reports_exactly_the_wrongly_discarded_jobs(postgres, templ
         for discard in WRONG + RIGHT:
             await connection.execute(DISCARD, discard)
         found = await rules.wrongly_unsent(connection, [rules.NAME], max_age_s=86_400 * 7)
-    assert sorted(sentence for _, sentence in found) == [
+    assert sorted(message for _, message in found) == [
         f"job {id_} of rules was wrongly discarded as {reason}" for reason, _, id_ in WRONG
     ]

@@ -293,8 +293,8 @@ async def test_search_box_accepts_a_tenant_or_entity_key_and_offers_a_choice_if_
     async with site(as_reader(database), endpoints=POLICY) as found, found.browser() as viewer:
         await log_in(viewer, TOKENS["viewer"])
         for sought, names in (("acme", "ihgfedcba"), ("globex/order-43", "CD")):
-            answer = await viewer.get("/admin/jobs", params={"q": sought})
-            assert world.names(await listed_job_ids(viewer, answer.headers["location"])) == names
+            response = await viewer.get("/admin/jobs", params={"q": sought})
+            assert world.names(await listed_job_ids(viewer, response.headers["location"])) == names
         both = (await viewer.get("/admin/jobs", params={"q": number})).text
         assert re.findall(rf'href="/admin([^"]+)">([\w ]+) {number}<', both) == [
             (f"/jobs/{number}", "Job id"),

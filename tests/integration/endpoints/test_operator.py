@@ -46,9 +46,9 @@ async def test_check_reports_catalog_differences_missing_keys_and_a_missing_endp
     assert (differs[0], "in max_per_tenant, topic new;" in differs[1]) == ("warning", True)
     assert (lacks[0], "is missing the key for 1 endpoint " in lacks[1]) == ("fault", True)
     installation.configure({})
-    [(level, sentence)] = await findings(installation)
-    assert (level, "no endpoints section" in sentence) == ("fault", True)
-    assert "to stop customer webhooks for all services" in sentence
+    [(level, message)] = await findings(installation)
+    assert (level, "no endpoints section" in message) == ("fault", True)
+    assert "to stop customer webhooks for all services" in message
 
 
 async def test_commands_for_configured_destinations_reject_an_endpoint_name(

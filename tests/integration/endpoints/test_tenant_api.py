@@ -76,10 +76,10 @@ async def shared(with_indexes: str) -> AsyncIterator[ServedDashboard]:
 async def application(shared: ServedDashboard, database: str) -> AsyncIterator[httpx.AsyncClient]:
     """A client that uses the endpoints token and validates every response against the OpenAPI document."""
 
-    async def validate(answer: httpx.Response) -> None:
-        await answer.aread()
-        path = answer.request.url.raw_path.decode().partition("?")[0].removeprefix(API)
-        validate_response(answer.request.method, path, answer.status_code, answer.json())
+    async def validate(response: httpx.Response) -> None:
+        await response.aread()
+        path = response.request.url.raw_path.decode().partition("?")[0].removeprefix(API)
+        validate_response(response.request.method, path, response.status_code, response.json())
 
     assert database
     async with shared.api_client(ENDPOINTS_TOKEN) as client:
@@ -115,13 +115,13 @@ async def test_no_route_can_access_another_tenants_endpoint_or_job(
 ) -> None:  # fmt: skip
     await create_endpoint(globex)
     before = await stored_rows(connection)
-    answer = await send(application, method, path, owned, "globex")
+    response = await send(application, method, path, owned, "globex")
     if path.count("{") > 1:
         missing = await send(application, method, path, Owned("ep." + "0" * 20, 999), "globex")
-        assert (answer.status_code, answer.json()) == (404, missing.json())
+        assert (response.status_code, response.json()) == (404, missing.json())
     else:
-        assert answer.status_code == 200
-    assert not any(word in answer.text for word in (owned.name, "acme"))
+        assert response.status_code == 200
+    assert not any(word in response.text for word in (owned.name, "acme"))
     assert (await stored_rows(connection), receiver.arrivals) == (before, [])
     if path.endswith("{id}/retry"):
         await send(application, method, path.replace("retry", "resend"), owned)
@@ -157,9 +157,9 @@ async def test_viewer_token_cannot_modify_endpoints_or_read_credentials(
     before = await dump_endpoints(connection)
     async with shared.api_client(TOKENS["viewer"]) as viewer, shared.api_client(None) as nobody:
         for method, path in FOR_ENDPOINTS:
-            answer = await send(viewer, method, path, owned)
-            assert answer.status_code == (200 if method == "GET" and not path.endswith("/secret") else 403), path
-            assert not any(word in answer.text for word in ("hunter2", "whsec_", 'order_id\\": 7', "busy")), path
+            response = await send(viewer, method, path, owned)
+            assert response.status_code == (200 if method == "GET" and not path.endswith("/secret") else 403), path
+            assert not any(word in response.text for word in ("hunter2", "whsec_", 'order_id\\": 7', "busy")), path
             assert (await send(nobody, method, path, owned)).status_code == 401
     assert await dump_endpoints(connection) == before
 
@@ -207,11 +207,11 @@ async def test_validation_error_identifies_the_field_and_writes_nothing(
         ("why", "\0"),
         ("why", "x" * 1_001),
     ):
-        answer = await application.post(path, content=json.dumps({"url": URL, field: value}))
-        assert (answer.status_code, answer.json()["field"]) == (400, field)
+        response = await application.post(path, content=json.dumps({"url": URL, field: value}))
+        assert (response.status_code, response.json()["field"]) == (400, field)
     for content, status, start in ((b"{}", 400, "url:"), (b"[]", 400, "body:"), (b" " * 65_537, 413, "body:")):
-        answer = await application.post(path, content=content)
-        assert (answer.status_code, answer.json()["error"].split()[0]) == (status, start)
+        response = await application.post(path, content=content)
+        assert (response.status_code, response.json()["error"].split()[0]) == (status, start)
     for field in ("entity", "key"):
         assert (await application.get(f"{API}/v1/tenants/acme/jobs?{field}=%00")).json()["field"] == field
     assert await dump_endpoints(connection) == before
@@ -221,22 +221,22 @@ async def test_adding_an_endpoint_over_the_tenant_limit_returns_400(
     application: httpx.AsyncClient, connection: Connection
 ) -> None:
     await connection.execute("UPDATE outbox.endpoint_setting SET max_per_tenant = 1")
-    answers = [await application.post(f"{API}/v1/tenants/acme/endpoints", json={"url": URL}) for _ in range(2)]
-    assert [each.status_code for each in answers] == [200, 400]
-    assert "too many endpoints" in answers[1].json()["error"]
+    responses = [await application.post(f"{API}/v1/tenants/acme/endpoints", json={"url": URL}) for _ in range(2)]
+    assert [each.status_code for each in responses] == [200, 400]
+    assert "too many endpoints" in responses[1].json()["error"]
 
 
 async def test_exhausted_quota_returns_429_with_a_retry_after_header(database: str, owned: Owned) -> None:
     async with site(database, endpoints=policy(tests_per_hour=0)) as found, found.api_client(ENDPOINTS_TOKEN) as client:
-        answer = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
-    assert (answer.status_code, answer.headers["Retry-After"]) == (429, "3600")
+        response = await send(client, "POST", "/v1/tenants/{tenant}/endpoints/{name}/test", owned)
+    assert (response.status_code, response.headers["Retry-After"]) == (429, "3600")
 
 
 async def test_every_endpoint_route_returns_409_without_an_endpoints_section(database: str, owned: Owned) -> None:
     async with site(database) as found, found.api_client(TOKENS["admin"]) as admin:
         for method, path in FOR_ENDPOINTS:
-            answer = await send(admin, method, path, owned)
-            assert (answer.status_code, "no endpoints section" in answer.text) == (409, True), path
+            response = await send(admin, method, path, owned)
+            assert (response.status_code, "no endpoints section" in response.text) == (409, True), path
 
 
 async def test_add_and_change_responses_include_warnings_and_differing_fields(

@@ -32,7 +32,7 @@ async def test_test_event_response_is_truncated_decoded_and_redacted(acme: Tenan
     async def echo(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500, body=b"\xff" + arrival.target.encode() + b"x" * 10_000)
 
-    receiver.answer = echo
+    receiver.responder = echo
     tried = await send_test(acme, await create_endpoint(acme, receiver.url("/hunter2-long-path")))
     assert (tried.delivered, tried.status) == (False, 500)
     assert tried.response.startswith("\ufffd[withheld]xxx")
@@ -43,7 +43,7 @@ async def test_test_event_fails_while_n8n_starts(acme: TenantScope, receiver: Re
     async def starting(_arrival: Arrival) -> web.StreamResponse:
         return web.Response(text="n8n is starting up. Please wait", content_type="text/html")
 
-    receiver.answer = starting
+    receiver.responder = starting
     tried = await send_test(acme, await create_endpoint(acme, receiver.url()))
     assert (tried.delivered, tried.status) == (False, 200)
     assert "n8n is starting" in str(tried.error)

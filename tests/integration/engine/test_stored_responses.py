@@ -15,13 +15,13 @@ STORED = "SELECT array_agg(body ORDER BY job_id) FROM outbox.response"
 RESEND = "status = 'pending', holds_lane = true, redrive = true, attempts = 0, finished_at = NULL, locked_by = NULL"
 
 
-def answered(job, body, duration_s=0.0123456):
+def delivered_with_body(job, body, duration_s=0.0123456):
     return replace(done(job), response=body, http_status=200, duration_s=duration_s)
 
 
 async def deliver(store, body):
     [job] = await claim(store)
-    await store.settle([answered(job, body)])
+    await store.settle([delivered_with_body(job, body)])
 
 
 async def shown(store, job_id):
@@ -54,10 +54,10 @@ async def test_job_details_include_the_response_unless_it_is_stripped(store, job
 async def test_only_the_lease_holder_stores_its_response(store, jobs):
     await jobs.add()
     [job] = await claim(store)
-    stale = answered(replace(job, locked_by="other 1"), b"stale", 5.0)
+    stale = delivered_with_body(replace(job, locked_by="other 1"), b"stale", 5.0)
     await store.settle([stale])
     assert await jobs.value(STORED) is None
-    await store.settle([stale, answered(job, b"current"), stale])
+    await store.settle([stale, delivered_with_body(job, b"current"), stale])
     await store.settle([stale])
     assert await jobs.value(STORED) == [b"current"]
 

@@ -147,12 +147,12 @@ class Outbox:
         found = []
         while path and len(found) < 2:
             with self._metered() as executions:
-                answer = self.loop.call(send, path)
+                response = self.loop.call(send, path)
             # A search or preview that finds nothing returns 409.
-            is_empty = answer.status_code == 409 and answer.request.method == "GET" and executions
-            assert answer.status_code < 400 or is_empty, f"{path}: {portal.text(answer)[-500:]}"
+            is_empty = response.status_code == 409 and response.request.method == "GET" and executions
+            assert response.status_code < 400 or is_empty, f"{path}: {portal.text(response)[-500:]}"
             found.append(executions)
-            path = _next_page(path, answer)
+            path = _next_page(path, response)
         return found
 
     def _entered(self, context):
@@ -175,12 +175,12 @@ class Outbox:
         )
 
 
-def _next_page(path: str, answer: httpx.Response) -> str | None:
-    if answer.request.method != "GET":
+def _next_page(path: str, response: httpx.Response) -> str | None:
+    if response.request.method != "GET":
         return None
     if "/api/" in path:
-        content = json.loads(answer.text)
+        content = json.loads(response.text)
         more = {name: content[name] for name in ("cursor", "after") if content.get(name)}
         return str(httpx.URL(path).copy_merge_params(more)) if more else None
-    link = _LINK_TO_MORE.search(answer.text)
+    link = _LINK_TO_MORE.search(response.text)
     return link and f"{path.partition('?')[0]}?{html.unescape(link[1])}"

@@ -111,7 +111,7 @@ def _replica(
     Requests to the space-separated receiver paths in `down` fail with 503.
     """
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.headers.get("Relay-Topic") == "order.refused":
             return await status(422)(arrival)
         return await (status(503) if arrival.path[1:] in down.split() else accept)(arrival)
@@ -121,12 +121,12 @@ def _replica(
     outbox.configure(destinations, defaults={**_LOW_CONCURRENCY, "permanent_statuses": [422]}, **groups)
     run_command(outbox.installation, "sync")
     outbox.installation.heartbeat_s = 0.3
-    outbox.receiver.answer, watched = answer, _ReplicaMonitor(outbox)
+    outbox.receiver.responder, watched = respond, _ReplicaMonitor(outbox)
     try:
         yield watched
     finally:
         outbox.loop.call(outbox.installation.kill_all)
-        outbox.receiver.answer = accept
+        outbox.receiver.responder = accept
         outbox.receiver.arrivals.clear()
     watched.counts()
     assert outbox.installation.logged("loop_crashed") == []

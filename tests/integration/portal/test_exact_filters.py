@@ -60,9 +60,9 @@ def test_filter_compares_numbers_with_full_precision(number: str, *, passes: boo
 async def test_api_stores_and_returns_filter_numbers_with_full_precision(
     api: httpx.AsyncClient, connection: Connection
 ) -> None:
-    answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {EXACT}}}')
-    assert f'"filter": {EXACT}' in answer.text
-    assert [answer.json()["endpoint"]["filter_text"]] == await stored(connection) == [EXACT]
+    response = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {EXACT}}}')
+    assert f'"filter": {EXACT}' in response.text
+    assert [response.json()["endpoint"]["filter_text"]] == await stored(connection) == [EXACT]
 
 
 async def test_portal_stores_filter_numbers_with_full_precision(customer: Customer, connection: Connection) -> None:
@@ -95,8 +95,8 @@ async def test_saving_the_settings_form_does_not_silently_remove_an_invalid_filt
 
 
 async def test_api_rejects_a_filter_with_a_duplicate_key(api: httpx.AsyncClient) -> None:
-    answer = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {{"not": {TWICE}}}}}')
-    assert answer.json()["error"] == "filter: has the same key twice; list the conditions under all or any"
+    response = await api.post(ENDPOINTS, content=f'{{"url": "{URL}", "filter": {{"not": {TWICE}}}}}')
+    assert response.json()["error"] == "filter: has the same key twice; list the conditions under all or any"
 
 
 def test_already_stored_filter_with_a_duplicate_key_still_evaluates() -> None:
@@ -104,7 +104,7 @@ def test_already_stored_filter_with_a_duplicate_key_still_evaluates() -> None:
 
 
 @pytest.mark.parametrize(
-    ("written", "sentence"),
+    ("written", "message"),
     [
         ("total > 100", "not valid JSON at character 1 of line 1"),
         ('{"path": "$.a",', "not valid JSON: unexpected end of input"),
@@ -114,6 +114,6 @@ def test_already_stored_filter_with_a_duplicate_key_still_evaluates() -> None:
         ('{"path": "$.a", "eq": 1e-99999999999999999999}', "a finite number"),
     ],
 )
-def test_unparsable_filter_is_rejected_with_a_readable_message(written: str, sentence: str) -> None:
-    with pytest.raises(InvalidFieldError, match=sentence):
+def test_unparsable_filter_is_rejected_with_a_readable_message(written: str, message: str) -> None:
+    with pytest.raises(InvalidFieldError, match=message):
         validate_filter(written)

@@ -87,10 +87,10 @@ async def test_test_event_result_page_can_be_reloaded_only_in_the_same_session(a
 async def test_test_event_result_url_stays_short_with_a_large_response_or_many_headers(acme, customer, receiver):
     noise = "".join(random.Random(1).choices(string.ascii_letters, k=8_000))
 
-    async def answer(_):
+    async def respond(_):
         return web.Response(status=500, text=noise)
 
-    receiver.answer = answer
+    receiver.responder = respond
     many = {noise[start : start + 400]: "1" for start in range(0, 8_000, 400)}
     for headers, shown in (({}, noise[:1_000]), (many, "HTTP 500")):
         name = await create_endpoint(acme, receiver.url(), headers=headers)
@@ -141,8 +141,8 @@ async def test_every_example_on_the_endpoint_form_is_valid_input(customer):
     examples += [("filter", each) for each in re.findall(r"<code>([{\[].*?)</code>", page)]
     assert {name for name, _ in examples} == {"url", "headers", "filter"}
     for name, example in examples:
-        answer = await customer.post("/endpoints/new", FORM | {"key": "", name: html.unescape(example)})
-        assert answer.status_code == 303, example
+        response = await customer.post("/endpoints/new", FORM | {"key": "", name: html.unescape(example)})
+        assert response.status_code == 303, example
 
 
 async def test_every_example_in_a_validation_error_is_valid_input(customer):
@@ -162,7 +162,7 @@ async def test_every_example_in_a_validation_error_is_valid_input(customer):
         examples = re.findall(pattern, html.unescape(re.search(r'class="fault">(.*?)</span>', page.text)[1]))
         assert examples, invalid
         for example in examples:
-            answer = await customer.post("/endpoints/new", FORM | {"key": "", name: around % example})
-            assert answer.status_code == 303, example
+            response = await customer.post("/endpoints/new", FORM | {"key": "", name: around % example})
+            assert response.status_code == 303, example
     time = re.search(r"such as ([\d :-]+)", text(await customer.get("/events?since=soon")))[1]
     assert (await customer.get(f"/events?since={time}")).status_code == 200

@@ -15,12 +15,12 @@ async def test_portal_port_serves_no_admin_routes_and_every_response_has_a_csp(p
     assert {each.status_code for each in missing} == {404}
     found = [await customer.get("/"), await portal.client.get("/open"), await portal.client.get("/static/ui.css")]
     assert {each.status_code for each in found} == {200}
-    for answer in missing + found:
-        policy = answer.headers["content-security-policy"]
+    for response in missing + found:
+        policy = response.headers["content-security-policy"]
         assert policy.startswith("default-src 'none';")
         assert policy.endswith("frame-ancestors 'none'")
         assert "unsafe" not in policy
-        assert answer.headers["referrer-policy"] == "same-origin"
+        assert response.headers["referrer-policy"] == "same-origin"
     assert found[0].headers["cache-control"] == "no-store"
 
 
@@ -28,9 +28,9 @@ async def test_session_cookie_is_samesite_none_only_if_frame_ancestors_is_set(po
     cookie = (await portal.use(await portal.link())).headers["set-cookie"]
     assert cookie.endswith("; HttpOnly; SameSite=Lax; Secure")
     async with site(acme, frame_ancestors=["https://a.example", "https://*.b.example"]) as framed:
-        answer = await framed.use(await framed.link())
-    assert answer.headers["set-cookie"].endswith("; HttpOnly; SameSite=None; Secure; Partitioned")
-    assert answer.headers["content-security-policy"].endswith("frame-ancestors https://a.example https://*.b.example")
+        response = await framed.use(await framed.link())
+    assert response.headers["set-cookie"].endswith("; HttpOnly; SameSite=None; Secure; Partitioned")
+    assert response.headers["content-security-policy"].endswith("frame-ancestors https://a.example https://*.b.example")
 
 
 async def test_cross_site_request_cannot_redeem_a_portal_link(portal):
@@ -91,9 +91,9 @@ async def test_database_outage_returns_403_for_a_forged_token_and_503_for_a_vali
     ):
         customer = dataclasses.replace(customer, client=portal.client)
         assert (await dataclasses.replace(customer, token=KEYS.token()[::-1]).get("/")).status_code == 403
-        answer = await customer.get("/")
-    assert answer.status_code == 503
-    assert text(answer).endswith("Not available right now Try again in a minute.")
+        response = await customer.get("/")
+    assert response.status_code == 503
+    assert text(response).endswith("Not available right now Try again in a minute.")
 
 
 async def closed(reader: asyncio.StreamReader) -> bool:

@@ -68,8 +68,8 @@ async def test_owning_tenant_can_use_every_route(portal, acme, customer, connect
         owned = await owned_by(acme, connection, receiver)
         if page.path.endswith("/retry"):
             await resend(acme, owned.job_id)
-        answer = await owned.ask(customer, page)
-        assert answer.status_code in {200, 303}, (page, text(answer))
+        response = await owned.ask(customer, page)
+        assert response.status_code in {200, 303}, (page, text(response))
 
 
 @pytest.mark.parametrize("hidden_for", ["globex", "acme"], ids=["copied from its page", "as if the key had leaked"])
@@ -80,8 +80,8 @@ async def test_every_route_returns_404_for_another_tenants_endpoint_or_event(
     missing = dataclasses.replace(own, endpoint="ep." + "0" * 20, job_id=10**9)
     for page in portal.portal.pages:
         if "{" in page.path:
-            answer = await foreign.ask(customer, page, hidden_for=hidden_for)
-            assert (answer.status_code, answer.text) == (404, (await missing.ask(customer, page)).text), page
+            response = await foreign.ask(customer, page, hidden_for=hidden_for)
+            assert (response.status_code, response.text) == (404, (await missing.ask(customer, page)).text), page
     assert await everything(connection) == before
     assert receiver.arrivals == []
 
@@ -90,19 +90,21 @@ async def test_query_parameters_cannot_reveal_another_tenants_data(portal, custo
     queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.encrypt_text("acme", str(10**9))}]
     for page in portal.portal.pages:
         for query in queries if page.method == "GET" else ():
-            answer = await own.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))
-            assert answer.status_code == 200, page
-            assert "of-globex" not in answer.text, page
+            response = await own.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))
+            assert response.status_code == 200, page
+            assert "of-globex" not in response.text, page
 
 
 async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, acme, own, connection, receiver):
     reader, secret = await portal.enter(read_only=True), (await show_secret(acme, own.endpoint)).secret
     before, readable = await everything(connection), set()
     for page in portal.portal.pages:
-        answer = await own.ask(reader, page)
-        if answer.status_code != 403:
-            readable.add((page.method, page.path, answer.status_code))
-        assert [each for each in (secret[6:].lower(), "hunter2", 'method="post"') if each in answer.text.lower()] == []
+        response = await own.ask(reader, page)
+        if response.status_code != 403:
+            readable.add((page.method, page.path, response.status_code))
+        assert [
+            each for each in (secret[6:].lower(), "hunter2", 'method="post"') if each in response.text.lower()
+        ] == []
     paths = ("/", "/topics", "/topics/openapi.json", "/endpoints/{endpoint}", "/events", "/events/{event}")
     assert readable == {("GET", path, 200) for path in paths}
     assert await everything(connection) == before
@@ -112,8 +114,8 @@ async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, a
 async def test_every_page_returns_403_without_a_session(portal, customer, own, connection):
     before = await everything(connection)
     for page in portal.portal.pages:
-        answer = await own.ask(dataclasses.replace(customer, token=""), page)
-        assert (answer.status_code, "of-acme" in answer.text) == (403, False), page
+        response = await own.ask(dataclasses.replace(customer, token=""), page)
+        assert (response.status_code, "of-acme" in response.text) == (403, False), page
     assert await everything(connection) == before
 
 
@@ -123,12 +125,12 @@ async def test_every_form_rejects_a_cross_site_origin_or_an_invalid_csrf_token(
     before, other = await everything(connection), await portal.enter()
     for page in portal.portal.pages:
         if page.method == "POST":
-            answers = [
+            responses = [
                 await own.ask(customer, page, Origin="https://other.example", Sec_Fetch_Site="cross-site"),
                 await own.ask(customer, page, Origin="null"),
                 await own.ask(dataclasses.replace(customer, form_token=""), page),
                 await own.ask(dataclasses.replace(customer, form_token=other.form_token), page),
             ]
-            assert {each.status_code for each in answers} == {403}, page
+            assert {each.status_code for each in responses} == {403}, page
     assert await everything(connection) == before
     assert receiver.arrivals == []

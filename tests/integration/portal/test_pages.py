@@ -25,11 +25,11 @@ async def test_submitting_the_add_form_twice_creates_one_endpoint(acme, customer
     form |= {"url": URL, "topics": ["order.paid", "invoice.sent"], "filter": '{"path": "$.a", "eq": 1}'}
     form |= {"headers": "Authorization: Bearer a:b\r\n", "on_dead": "block"}
     for _ in range(2):
-        answer = await customer.post("/endpoints/new", form)
+        response = await customer.post("/endpoints/new", form)
     [endpoint] = await viewing.list_endpoints(acme, with_url=True)
     assert (endpoint.url, endpoint.topics, endpoint.on_dead) == (URL, ["order.paid", "invoice.sent"], "block")
     assert (endpoint.filter, endpoint.header_names) == ({"path": "$.a", "eq": 1}, ["Authorization"])
-    assert (await show_secret(acme, endpoint.name)).secret in await customer.read(answer.headers["location"])
+    assert (await show_secret(acme, endpoint.name)).secret in await customer.read(response.headers["location"])
     assert await rows(connection, "SELECT actor FROM outbox.operation WHERE verb = 'endpoint add'") == [
         ("Ada (portal)",)
     ]
@@ -42,10 +42,10 @@ async def test_form_highlights_an_invalid_field_and_keeps_the_input(customer):
         "headers": "no colon",
         "description": "x" * 1025,
     }.items():
-        answer = await customer.post("/endpoints/new", {"url": URL, "topics": "*", name: value})
-        assert answer.status_code == 400
-        assert f'aria-describedby="{name}-hint" aria-invalid="true"' in answer.text
-        assert value in answer.text
+        response = await customer.post("/endpoints/new", {"url": URL, "topics": "*", name: value})
+        assert response.status_code == 400
+        assert f'aria-describedby="{name}-hint" aria-invalid="true"' in response.text
+        assert value in response.text
     assert "choose at least one" in text(await customer.post("/endpoints/new", {"url": URL}))
 
 
@@ -81,16 +81,16 @@ async def test_test_event_over_the_quota_returns_429_with_the_wait_time(acme, re
     name = await create_endpoint(acme, receiver.url())
     async with site(with_policy(acme, tests_per_hour=1)) as portal:
         customer = await portal.enter()
-        answers = [await customer.submit(f"/endpoints/{name}/test") for _ in range(2)]
-    assert ([each.status_code for each in answers], len(receiver.arrivals)) == ([200, 429], 1)
-    assert "Try again in" in text(answers[1])
+        responses = [await customer.submit(f"/endpoints/{name}/test") for _ in range(2)]
+    assert ([each.status_code for each in responses], len(receiver.arrivals)) == ([200, 429], 1)
+    assert "Try again in" in text(responses[1])
 
 
 async def test_untrusted_text_is_html_escaped_on_every_page(acme, portal, connection, receiver):
-    async def answer(_):
+    async def respond(_):
         return web.Response(status=500, text=MARKUP, content_type="text/html")
 
-    receiver.answer = answer
+    receiver.responder = respond
     name = await create_endpoint(acme, receiver.url(), description=MARKUP, on_dead="block")
     job_id = await job(connection, "acme", BLOCKING, entity_key=MARKUP)
     await job(connection, "acme", entity_key=MARKUP)
@@ -160,7 +160,7 @@ async def test_endpoint_page_shows_the_topic_of_events_that_are_retrying(acme, c
 async def test_endpoint_page_explains_why_deliveries_are_waiting_and_when_they_resume(acme, customer, connection):
     name = await create_endpoint(acme)
     await job(connection, "acme", {"run_at": "now() + interval '90 min'"})
-    sentences = {
+    messages = {
         "state = 'active'": "Next request in 1 h.",
         "learned_at_once = 2, learned_per_s = 19.6, learned_at = now()": (
             "at most 2 requests at a time and 20 per second"
@@ -174,9 +174,9 @@ async def test_endpoint_page_explains_why_deliveries_are_waiting_and_when_they_r
         "state = 'active', fault = NULL": "Events from that period were not kept.",
         "fault = 'url: has no host'": "Fix this setting to resume deliveries: url: has no host.",
     }
-    for change, sentence in sentences.items():
+    for change, message in messages.items():
         await connection.execute(f"UPDATE outbox.endpoint SET {change}")  # noqa: S608
-        assert sentence in await customer.read(f"/endpoints/{name}")
+        assert message in await customer.read(f"/endpoints/{name}")
 
 
 async def test_endpoint_page_shows_blocked_entities_and_the_events_that_block_them(acme, customer, connection):

@@ -23,8 +23,8 @@ async def test_retry_now_button_is_offered_only_when_it_would_send_an_event_soon
     behind_dead = event(await job(connection, "acme", {"status": "'blocked'"}, entity_key="b"))
     assert await offers_retry(customer, *pages, first, behind, behind_dead) == [True, True, True, True, False]
 
-    answer = await customer.post(f"{first}/retry")
-    assert "Retry requested" in await customer.read(answer.headers["location"])
+    response = await customer.post(f"{first}/retry")
+    assert "Retry requested" in await customer.read(response.headers["location"])
     assert await offers_retry(customer, *pages, first, behind) == [False] * 4
 
     await connection.execute(PROBING)

@@ -22,9 +22,9 @@ async def expire(connection, ago="1 s"):
 
 async def test_link_opens_only_one_session_when_redeemed_concurrently(portal):
     token = await portal.link()
-    answers = await asyncio.gather(*(portal.use(token) for _ in range(8)))
-    assert sorted(each.json()["outcome"] for each in answers) == ["opened"] + ["used"] * 7
-    assert sum("set-cookie" in each.headers for each in answers) == 1
+    responses = await asyncio.gather(*(portal.use(token) for _ in range(8)))
+    assert sorted(each.json()["outcome"] for each in responses) == ["opened"] + ["used"] * 7
+    assert sum("set-cookie" in each.headers for each in responses) == 1
 
 
 async def test_link_preview_with_a_get_request_does_not_consume_the_link(portal):
@@ -45,9 +45,9 @@ async def test_browser_that_blocks_cookies_does_not_consume_the_link(portal):
 async def test_expired_link_responds_with_the_return_url_and_sets_no_cookie(portal, connection):
     token = await portal.link(return_url=BACK)
     await expire(connection)
-    answer = await portal.use(token)
-    assert (answer.json()["outcome"], answer.json()["return_url"]) == ("used", BACK)
-    assert "set-cookie" not in answer.headers
+    response = await portal.use(token)
+    assert (response.json()["outcome"], response.json()["return_url"]) == ("used", BACK)
+    assert "set-cookie" not in response.headers
 
 
 async def test_link_s_and_session_s_set_separate_lifetimes(acme, connection):
@@ -80,8 +80,8 @@ async def test_another_process_accepts_the_session_after_a_new_encryption_key_is
 
 async def test_sessions_of_two_tenants_use_separate_cookie_paths_and_stay_isolated(portal, globex, customer):
     await create_endpoint(globex, description="of globex")
-    answer = await portal.use(await portal.link("globex"))
-    assert f"Path={answer.json()['home']};" in answer.headers["set-cookie"]
+    response = await portal.use(await portal.link("globex"))
+    assert f"Path={response.json()['home']};" in response.headers["set-cookie"]
     other = await portal.enter("globex")
     assert "of globex" in await other.read("/")
     assert "of globex" not in await customer.read("/")
@@ -93,9 +93,9 @@ async def test_expired_session_redirects_or_links_to_the_return_url(portal, conn
     await expire(connection)
     window = await customer.get("/", Sec_Fetch_Dest="document")
     assert (window.status_code, window.headers["location"]) == (303, BACK)
-    for answer in (await customer.get("/", Sec_Fetch_Dest="iframe"), await customer.post("/endpoints/new")):
-        assert answer.status_code == 403
-        assert f'href="{BACK}" target="_top"' in answer.text
+    for response in (await customer.get("/", Sec_Fetch_Dest="iframe"), await customer.post("/endpoints/new")):
+        assert response.status_code == 403
+        assert f'href="{BACK}" target="_top"' in response.text
 
 
 async def test_revoke_invalidates_the_links_and_sessions_of_only_one_tenant(acme, connection):

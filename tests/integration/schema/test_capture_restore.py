@@ -115,8 +115,8 @@ async def test_altered_outbox_capture_schema_is_reported_until_prepare_capture_r
 ) -> None:
     shop.owner.execute(CAPTURE)
     shop.admin.execute(change)
-    [sentence] = await schema_differences(shop.dsn)
-    assert said in sentence
+    [message] = await schema_differences(shop.dsn)
+    assert said in message
     shop.owner.execute("SELECT outbox.prepare_capture()")
     assert await schema_differences(shop.dsn) == []
 
@@ -132,8 +132,8 @@ async def test_check_reports_missing_grants_after_a_restore_until_migrate_runs(
 ) -> None:
     async def levels() -> list[str]:
         settings = load(None, {"RELAY_DATABASE_DSN": new_database})
-        verdicts = [each async for each in check_database(settings, (), compare_schema=False)]
-        return [each.level for each in verdicts if each.subject == "grants"]
+        results = [each async for each in check_database(settings, (), compare_schema=False)]
+        return [each.level for each in results if each.subject == "grants"]
 
     if captured:
         with psycopg.connect(copy, autocommit=True) as connection:

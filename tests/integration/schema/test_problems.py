@@ -165,9 +165,9 @@ async def test_advance_ids_repairs_a_reset_job_id_sequence(copy: str) -> None:
             await insert(connection)
         assert await sequence_messages(copy) == []
         await connection.execute("SELECT setval('outbox.job_id_seq', 3, false)")
-        [sentence] = await sequence_messages(copy)
-        assert "outbox.job would reuse id 3, though ids up to 3 were used" in sentence
-        assert sentence.endswith("run `relay advance-ids`")
+        [message] = await sequence_messages(copy)
+        assert "outbox.job would reuse id 3, though ids up to 3 were used" in message
+        assert message.endswith("run `relay advance-ids`")
         async with Database(copy.replace("postgres@", "schema_relay@"), name="operator") as connections:
             advanced = await advance_ids(connections, past=None, actor="me", why=None)
         assert await sequence_messages(copy) == []
@@ -179,8 +179,8 @@ async def test_sequence_check_counts_ids_reserved_by_a_running_backfill_as_used(
         await connection.execute(
             "INSERT INTO outbox.backfill (destination, source, next_id, last_id) VALUES ('new', 'old', 5, 9)"
         )
-        [sentence] = await sequence_messages(copy)
-        assert "ids up to 9 were used" in sentence
+        [message] = await sequence_messages(copy)
+        assert "ids up to 9 were used" in message
         await connection.execute("UPDATE outbox.backfill SET ended_at = now()")
         assert await sequence_messages(copy) == []
 
@@ -188,16 +188,16 @@ async def test_sequence_check_counts_ids_reserved_by_a_running_backfill_as_used(
 async def test_sequence_check_counts_job_ids_in_the_audit_log_as_used(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('me', 'cancel', 7)")
-    [sentence] = await sequence_messages(copy)
-    assert "outbox.job would reuse id 1, though ids up to 7 were used" in sentence
+    [message] = await sequence_messages(copy)
+    assert "outbox.job would reuse id 1, though ids up to 7 were used" in message
 
 
 async def test_sequence_check_covers_the_operation_id_sequence(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('me', 'sync')")
         await connection.execute("ALTER TABLE outbox.operation ALTER id RESTART")
-    [sentence] = await sequence_messages(copy)
-    assert "outbox.operation would reuse id 1," in sentence
+    [message] = await sequence_messages(copy)
+    assert "outbox.operation would reuse id 1," in message
 
 
 @pytest.mark.parametrize(

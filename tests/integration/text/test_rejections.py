@@ -33,54 +33,54 @@ async def installation(sandbox: Sandbox, tmp_path: Path, world: TextEnvironment)
 
 async def test_portal_marks_an_unencodable_field_as_invalid_and_keeps_the_input(world: TextEnvironment) -> None:
     customer = await world.portal.enter("marked")
-    answer = await customer.post("/endpoints/new", {"url": world.url, "topics": "*", "description": "Ada’s shop"})
-    assert answer.status_code == 400
-    assert REFUSAL in text(answer)
-    assert 'value="Ada’s shop" autocomplete="off" aria-describedby="description-hint" aria-invalid' in answer.text
+    response = await customer.post("/endpoints/new", {"url": world.url, "topics": "*", "description": "Ada’s shop"})
+    assert response.status_code == 400
+    assert REFUSAL in text(response)
+    assert 'value="Ada’s shop" autocomplete="off" aria-describedby="description-hint" aria-invalid' in response.text
 
 
 @pytest.mark.parametrize("field", ["description", "idempotency_key", "why", "by"])
 async def test_api_reports_the_unencodable_field_and_creates_no_endpoint(world: TextEnvironment, field: str) -> None:
-    answer = await world.admin.post("/admin/api/v1/tenants/named/endpoints", json={"url": world.url, field: "Ada’s"})
-    assert (answer.status_code, answer.json()) == (400, {"error": f"{field}: {REFUSAL}", "field": field})
+    response = await world.admin.post("/admin/api/v1/tenants/named/endpoints", json={"url": world.url, field: "Ada’s"})
+    assert (response.status_code, response.json()) == (400, {"error": f"{field}: {REFUSAL}", "field": field})
     assert await rows(world.connection, "SELECT name FROM outbox.endpoint WHERE tenant = 'named'") == []
 
 
 @pytest.mark.parametrize("path", ["$.a == $x", "$" + ".a" * 20_000], ids=["variable", "deep"])
 async def test_api_rejects_a_json_path_that_cannot_be_evaluated(world: TextEnvironment, path: str) -> None:
-    answer = await world.admin.get("/admin/api/v1/jobs", params={"since": "1d", "payload": path})
-    assert answer.status_code == 400
-    assert answer.json()["error"].startswith("payload: ")
+    response = await world.admin.get("/admin/api/v1/jobs", params={"since": "1d", "payload": path})
+    assert response.status_code == 400
+    assert response.json()["error"].startswith("payload: ")
 
 
 @pytest.mark.parametrize(("name", "time"), [("’", "2021-02-01 00:00:00"), ("a", "2021-02-29 00:00:00")])
 async def test_api_rejects_a_tampered_cursor(world: TextEnvironment, name: str, time: str) -> None:
     cursor = base64.urlsafe_b64encode(json.dumps([1, name, "", 1, False, time]).encode()).decode()
-    answer = await world.admin.get("/admin/api/v1/jobs", params={"status": "pending", "cursor": cursor})
-    assert (answer.status_code, answer.json()) == (400, {"error": "cursor: invalid pagination cursor"})
+    response = await world.admin.get("/admin/api/v1/jobs", params={"status": "pending", "cursor": cursor})
+    assert (response.status_code, response.json()) == (400, {"error": "cursor: invalid pagination cursor"})
 
 
 async def test_non_ascii_text_within_the_database_encoding_is_stored(world: TextEnvironment) -> None:
     fields = {"url": world.url, "description": "Größe"}
-    answer = await world.admin.post("/admin/api/v1/tenants/café/endpoints", json=fields)
-    assert answer.json()["endpoint"]["description"] == "Größe"
+    response = await world.admin.post("/admin/api/v1/tenants/café/endpoints", json=fields)
+    assert response.json()["endpoint"]["description"] == "Größe"
 
 
 async def test_dashboard_reports_an_unencodable_login_name(world: TextEnvironment) -> None:
     async with world.dashboard.browser() as browser:
         await log_in(browser, TOKENS["admin"], name="O’Neil")
         fields = {FORM_TOKEN: form_token(await browser.get("/admin/operations"))}
-        answer = await browser.post("/admin/destinations/billing/ping", data=fields)
-    assert answer.status_code == 400
-    assert f"the name given at the login: {REFUSAL}" in text(answer)
+        response = await browser.post("/admin/destinations/billing/ping", data=fields)
+    assert response.status_code == 400
+    assert f"the name given at the login: {REFUSAL}" in text(response)
 
 
 async def test_ping_is_not_sent_if_its_audit_record_cannot_be_stored(world, receiver, monkeypatch):
     destinations = world.dashboard.destinations
     monkeypatch.setitem(destinations, "billing", replace(destinations["billing"], url=receiver.url()))
     for why, code, requests in (("Ada’s wish", 400, 0), ("Ada's wish", 200, 1)):
-        answer = await world.admin.post("/admin/api/v1/destinations/billing/ping", json={"why": why})
-        assert (answer.status_code, len(receiver.arrivals)) == (code, requests)
+        response = await world.admin.post("/admin/api/v1/destinations/billing/ping", json={"why": why})
+        assert (response.status_code, len(receiver.arrivals)) == (code, requests)
 
 
 async def test_filter_with_unicode_escapes_is_displayed_and_can_be_saved_again(world: TextEnvironment) -> None:
@@ -89,8 +89,8 @@ async def test_filter_with_unicode_escapes_is_displayed_and_can_be_saved_again(w
     name = await create_endpoint(replace(world.scope, tenant="escapes"), world.url, filter=written)
     customer = await world.portal.enter("escapes")
     assert shown in await customer.read(f"/endpoints/{name}")
-    answer = await customer.post(f"/endpoints/{name}/settings", {"url": world.url, "topics": "*", "filter": shown})
-    assert answer.status_code == 303
+    response = await customer.post(f"/endpoints/{name}/settings", {"url": world.url, "topics": "*", "filter": shown})
+    assert response.status_code == 303
 
 
 @pytest.mark.parametrize(

@@ -134,9 +134,9 @@ PATHS = document()["paths"]
 async def check(client: httpx.AsyncClient, asked: Asked, kinds: Mapping[str, str], *, quick: bool = False) -> None:
     found = []
     for what, variant in asked.variants(kinds, quick=quick):
-        answer = await variant.send(client)
-        if answer.status_code >= 500 or (answer.status_code >= 400 and LEAKED_PYTHON_ERROR.search(answer.text)):
-            found.append(f"{what}: {answer.status_code} {portal.text(answer)[-200:]}")
+        response = await variant.send(client)
+        if response.status_code >= 500 or (response.status_code >= 400 and LEAKED_PYTHON_ERROR.search(response.text)):
+            found.append(f"{what}: {response.status_code} {portal.text(response)[-200:]}")
     if found:
         pytest.fail("\n".join(found))
 

@@ -19,10 +19,10 @@ from tests.support.web.seed import MARKUP, Seeded, record_traffic
 async def program(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """An API client with the admin token that validates every response against the OpenAPI document."""
 
-    async def validate(answer: httpx.Response) -> None:
-        await answer.aread()
-        path = answer.request.url.path.removeprefix("/admin/api")
-        validate_response(answer.request.method, path, answer.status_code, answer.json())
+    async def validate(response: httpx.Response) -> None:
+        await response.aread()
+        path = response.request.url.path.removeprefix("/admin/api")
+        validate_response(response.request.method, path, response.status_code, response.json())
 
     async with dashboard.api_client(TOKENS["admin"]) as program:
         program.event_hooks["response"] = [validate]
@@ -87,8 +87,8 @@ async def test_every_response_matches_the_openapi_document(
         ("GET", "openapi.json", None),
     ]
     for method, path, body in asked:
-        answer = await program.request(method, f"/admin/api/{path}", json=body)
-        assert (path, answer.status_code) == (path, 200), answer.text
+        response = await program.request(method, f"/admin/api/{path}", json=body)
+        assert (path, response.status_code) == (path, 200), response.text
 
 
 REFUSED: list[tuple[str, str, Any, int]] = [
@@ -134,9 +134,9 @@ REFUSED: list[tuple[str, str, Any, int]] = [
 async def test_invalid_request_is_rejected_with_an_error_message(program: httpx.AsyncClient) -> None:
     for method, path, body, status in REFUSED:
         # json.dumps escapes the lone surrogate, which UTF-8 cannot encode.
-        answer = await program.request(method, f"/admin/api/{path}", content=json.dumps(body))
-        assert (path, body, answer.status_code) == (path, body, status), answer.text
-        assert answer.json()["error"]
+        response = await program.request(method, f"/admin/api/{path}", content=json.dumps(body))
+        assert (path, body, response.status_code) == (path, body, status), response.text
+        assert response.json()["error"]
 
 
 async def test_request_body_may_contain_numeric_strings_and_fields_of_other_operations(
@@ -162,8 +162,8 @@ async def test_validation_error_states_the_field_and_the_expected_value(program:
 
 @pytest.mark.parametrize("body", [b"[" * 50_000, b'{"ids": ' + b"9" * 5_000 + b"}", b"\xff", b"[]"], ids=len)
 async def test_body_that_is_not_a_json_object_is_rejected(program: httpx.AsyncClient, body: bytes) -> None:
-    answer = await program.post("/admin/api/v1/dead/redrive", content=body)
-    assert (answer.status_code, answer.json()) == (400, {"error": "the body is not a JSON object"})
+    response = await program.post("/admin/api/v1/dead/redrive", content=body)
+    assert (response.status_code, response.json()) == (400, {"error": "the body is not a JSON object"})
 
 
 async def test_paging_returns_every_dead_letter_once(program: httpx.AsyncClient, seeded: Seeded) -> None:
@@ -231,9 +231,9 @@ async def test_run_at_beyond_pythons_datetime_range_is_clamped(
         " VALUES ('t', 'billing', '{}', '9999-12-31 23:59:59-05') RETURNING id"
     )
     [(job,)] = await cursor.fetchall()
-    answer = await program.get(f"/admin/api/v1/jobs/{job}")
-    assert answer.status_code == 200
-    assert answer.json()["shown"]["job"]["run_at"] == "9999-12-31T23:59:59.999999+00:00"
+    response = await program.get(f"/admin/api/v1/jobs/{job}")
+    assert response.status_code == 200
+    assert response.json()["shown"]["job"]["run_at"] == "9999-12-31T23:59:59.999999+00:00"
 
 
 async def test_discard_is_recorded_in_the_audit_log_with_its_actor(

@@ -87,12 +87,12 @@ async def test_pages_require_a_login_and_writes_require_the_admin_role(
     assert seeded
     for stranger in (anybody, viewer):
         data = {"form_token": form_token(await viewer.get("/admin/")), "ids": "1", "why": "test"}
-        answer = await stranger.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
+        response = await stranger.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
         if stranger is anybody:
-            assert answer.status_code == 303
-            assert answer.headers["location"].startswith("/admin/login")
+            assert response.status_code == 303
+            assert response.headers["location"].startswith("/admin/login")
         else:
-            assert answer.status_code == (403 if asked.changes else 303 if "?q=" in asked.example else 200)
+            assert response.status_code == (403 if asked.changes else 303 if "?q=" in asked.example else 200)
     assert await count_audit_entries(connection) == 0
     data = {
         "form_token": form_token(await admin.get("/admin/")),
@@ -100,8 +100,8 @@ async def test_pages_require_a_login_and_writes_require_the_admin_role(
         "ids": asked.ids,
         "destination": asked.destination,
     }
-    answer = await admin.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
-    assert answer.status_code in {200, 303}
+    response = await admin.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
+    assert response.status_code in {200, 303}
     # Routing records nothing, because the unrouted job has no subscriber. "Retry now" records a retry and a resume.
     expected = {"/admin/route": 0, "/admin/destinations/{name}/send": 2}.get(asked.path, 1)
     assert await count_audit_entries(connection) == (expected if asked in FORMS else 0)
@@ -117,8 +117,8 @@ async def test_form_from_another_session_or_origin_is_rejected(
     evil = dashboard.origin.replace("127.0.0.1", "evil.example")
     for token, origin in (("", dashboard.origin), (theirs, dashboard.origin), (ours, ""), (ours, evil), (ours, "null")):
         data = {"form_token": token, "ids": "1", "why": "test", "token": TOKENS["admin"]}
-        answer = await admin.post(asked.example, data=data, headers={"Origin": origin})
-        assert (answer.status_code, token, origin) == (403, token, origin)
+        response = await admin.post(asked.example, data=data, headers={"Origin": origin})
+        assert (response.status_code, token, origin) == (403, token, origin)
     assert await count_audit_entries(connection) == 0
     assert (await admin.get("/admin/")).status_code == 200
 
@@ -129,16 +129,16 @@ async def test_every_response_has_the_security_headers(
     assert seeded
     async with dashboard.api_client(TOKENS["admin"]) as program:
         for asked in (*PAGES, *OPEN, *API, RouteCase("GET", "/admin/nothing", "/admin/nothing")):
-            answer = await (program if asked in API else admin).request(asked.method, asked.example)
-            assert_security_headers(answer)
+            response = await (program if asked in API else admin).request(asked.method, asked.example)
+            assert_security_headers(response)
 
 
-def assert_security_headers(answer: httpx.Response) -> None:
-    policy = dict(part.strip().split(" ", 1) for part in answer.headers["content-security-policy"].split(";"))
+def assert_security_headers(response: httpx.Response) -> None:
+    policy = dict(part.strip().split(" ", 1) for part in response.headers["content-security-policy"].split(";"))
     assert policy["default-src"] == policy["frame-ancestors"] == policy["base-uri"] == "'none'"
     assert policy["script-src"] == policy["style-src"] == policy["form-action"] == "'self'"
-    assert "unsafe" not in answer.headers["content-security-policy"]
-    assert answer.headers["x-content-type-options"] == "nosniff"
-    assert answer.headers["referrer-policy"] == "same-origin"
-    assert answer.headers["cache-control"] == "no-store"
-    assert "server" not in answer.headers
+    assert "unsafe" not in response.headers["content-security-policy"]
+    assert response.headers["x-content-type-options"] == "nosniff"
+    assert response.headers["referrer-policy"] == "same-origin"
+    assert response.headers["cache-control"] == "no-store"
+    assert "server" not in response.headers

@@ -31,9 +31,9 @@ async def test_page_and_api_show_capture_problems_without_waking_the_database(sh
     ):
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get(f"/admin{within}/captures")).text
-        answer = (await program.get(f"/admin/api/v1{within}/captures")).json()
-    [capture] = answer["captures"]
-    assert (capture["table"], capture["subscribers"], answer["faulty_jobs"]) == ('app."<b>"', ["search"], 1)
+        response = (await program.get(f"/admin/api/v1{within}/captures")).json()
+    [capture] = response["captures"]
+    assert (capture["table"], capture["subscribers"], response["faulty_jobs"]) == ('app."<b>"', ["search"], 1)
     [problem] = capture["problems"]
     assert f"--destination search{name and ' --database north'}`" in problem["sentence"]
     assert "<b>" not in page
@@ -59,6 +59,6 @@ async def test_reason_for_an_omitted_row_is_shown_only_with_payload_access(
         found.api_client(TOKENS[role]) as program,
     ):
         await log_in(browser, TOKENS[role])
-        for answer in (await browser.get("/admin/captures"), await program.get("/admin/api/v1/captures")):
-            assert "the row was omitted from 1 event" in answer.text
-            assert ("because ada" in answer.text) == shows
+        for response in (await browser.get("/admin/captures"), await program.get("/admin/api/v1/captures")):
+            assert "the row was omitted from 1 event" in response.text
+            assert ("because ada" in response.text) == shows

@@ -47,8 +47,8 @@ async def test_responses_match_the_schema_of_release_c051702(program, seeded):
         ("Operations", "GET", "/operations", None),
         ("Error", "GET", "/jobs/999999", None),
     ]:
-        answer = await program.request(method, path, json=body)
-        Draft202012Validator({"$ref": f"#/components/schemas/{schema}", **released}).validate(answer.json())
+        response = await program.request(method, path, json=body)
+        Draft202012Validator({"$ref": f"#/components/schemas/{schema}", **released}).validate(response.json())
 
 
 def test_openapi_document_marks_the_deprecated_keys():

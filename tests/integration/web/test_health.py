@@ -186,7 +186,7 @@ def web(installation: Installation) -> ReplicaClient:
 async def test_unreachable_receivers_leave_the_replica_ready(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     installation.configure({"shop": {"url": receiver.url()}, "gone": {"url": f"http://127.0.0.1:{free_port()}/"}})
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload)"
@@ -237,13 +237,13 @@ async def test_incompatible_schema_makes_the_replica_unready(
 async def test_stopping_replica_is_alive_but_not_ready(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def wait(_arrival: Arrival) -> http.Response:
-        await answering.wait()
+        await may_respond.wait()
         return http.Response(status=204)
 
-    receiver.answer = wait
+    receiver.responder = wait
     installation.configure({"shop": {"url": receiver.url()}})
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     replica = await installation.start()
@@ -251,7 +251,7 @@ async def test_stopping_replica_is_alive_but_not_ready(
     replica.signal(signal.SIGTERM)
     await web.wait_for_response("/readyz", 503, text="stopping: finishing the requests in flight")
     assert await web.get("/livez") == (200, "ok\n")
-    answering.set()
+    may_respond.set()
     assert await replica.ended() == 0
 
 
@@ -281,7 +281,7 @@ async def test_replica_handles_sigint_while_the_http_server_runs(
         await asyncio.Event().wait()
         raise AssertionError
 
-    receiver.answer = never
+    receiver.responder = never
     installation.configure({"shop": {"url": receiver.url()}})
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     replica = await installation.start()

@@ -42,7 +42,7 @@ class Client:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
 
-    async def is_answered(self, request: bytes = REQUEST) -> bool:
+    async def gets_response(self, request: bytes = REQUEST) -> bool:
         self.writer.write(request)
         try:
             return (await self.reader.readuntil(b"\r\n\r\nok")).startswith(b"HTTP/1.1 200")
@@ -55,7 +55,7 @@ async def used_connection(port: int) -> AsyncIterator[Client]:
     """Yields a keep-alive connection that has already completed one request."""
     client = Client(*await asyncio.open_connection("127.0.0.1", port))
     with contextlib.closing(client.writer):
-        assert await client.is_answered()
+        assert await client.gets_response()
         yield client
 
 
@@ -81,7 +81,7 @@ def test_idle_connection_outlasts_the_load_balancer_timeout_but_closes_eventuall
     async def reuse() -> bool:
         async with server() as port, used_connection(port) as client:
             await loop.skip(idle_s)
-            return await client.is_answered()
+            return await client.gets_response()
 
     assert loop.run_until_complete(reuse()) == is_open
 
@@ -93,13 +93,13 @@ def test_portal_request_timeout_also_applies_on_a_reused_connection(loop: Loop) 
             # A completed request on another connection ensures that the server has read the partial request.
             async with used_connection(port):
                 await loop.skip(REQUEST_S)
-            return await client.is_answered(REQUEST[5:])
+            return await client.gets_response(REQUEST[5:])
 
     assert not loop.run_until_complete(finish_late())
 
 
 async def test_portal_at_its_connection_limit_evicts_the_longest_idle_connection() -> None:
     async with portal() as port, used_connection(port) as first, used_connection(port) as second:
-        assert await first.is_answered()
+        assert await first.gets_response()
         async with used_connection(port):
-            assert (await first.is_answered(), await second.is_answered()) == (True, False)
+            assert (await first.gets_response(), await second.gets_response()) == (True, False)

@@ -16,9 +16,9 @@ async def test_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -
 
 
 async def test_login_with_a_wrong_token_is_rejected(anybody: httpx.AsyncClient) -> None:
-    answer = await log_in(anybody, "wrong")
-    assert answer.status_code == 403
-    assert "not valid" in answer.text
+    response = await log_in(anybody, "wrong")
+    assert response.status_code == 403
+    assert "not valid" in response.text
     assert (await anybody.get("/admin/")).status_code == 303
 
 
@@ -34,8 +34,8 @@ async def test_session_cookie_has_restrictive_attributes(dashboard: ServedDashbo
         entered = await browser.post("/admin/login", data=fields, headers={"Cookie": cookie})
     assert entered.status_code == 303
     wanted = {"httponly", "samesite=strict", "path=/admin"} | ({"secure"} if proto else set())
-    for answer in (shown, entered):
-        said = {part.strip().lower() for part in answer.headers["set-cookie"].split(";")[1:]}
+    for response in (shown, entered):
+        said = {part.strip().lower() for part in response.headers["set-cookie"].split(";")[1:]}
         assert said == wanted | {f"max-age={8 * 3600}"}
 
 
@@ -52,8 +52,8 @@ async def test_ten_wrong_tokens_block_even_valid_tokens_from_that_ip_address(
     dashboard: ServedDashboard, viewer: httpx.AsyncClient
 ) -> None:
     async with dashboard.api_client("wrong") as stranger, dashboard.api_client(TOKENS["admin"]) as friend:
-        answers = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(MAX_AUTH_FAILURES + 1)]
-        assert answers == [401] * MAX_AUTH_FAILURES + [429]
+        responses = [(await stranger.get("/admin/api/v1/status")).status_code for _ in range(MAX_AUTH_FAILURES + 1)]
+        assert responses == [401] * MAX_AUTH_FAILURES + [429]
         refused = await friend.get("/admin/api/v1/status")
         assert refused.status_code == 429
         assert 0 < int(refused.headers["retry-after"]) <= 61
@@ -65,17 +65,17 @@ async def test_ten_wrong_tokens_block_even_valid_tokens_from_that_ip_address(
 
 async def test_x_forwarded_for_does_not_bypass_the_auth_rate_limit(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client("wrong") as stranger:
-        answers = [
+        responses = [
             (await stranger.get("/admin/api/v1/status", headers={"X-Forwarded-For": f"192.0.2.{number}"})).status_code
             for number in range(MAX_AUTH_FAILURES + 1)
         ]
-    assert answers == [401] * MAX_AUTH_FAILURES + [429]
+    assert responses == [401] * MAX_AUTH_FAILURES + [429]
 
 
 async def test_form_with_too_many_fields_is_rejected(anybody: httpx.AsyncClient) -> None:
-    answer = await anybody.post("/admin/login", data={f"field{number}": "" for number in range(101)})
-    assert answer.status_code == 400
-    assert "more than 100 fields" in answer.text
+    response = await anybody.post("/admin/login", data={f"field{number}": "" for number in range(101)})
+    assert response.status_code == 400
+    assert "more than 100 fields" in response.text
 
 
 @pytest.mark.parametrize(
@@ -92,15 +92,15 @@ async def test_login_never_redirects_to_another_site(anybody: httpx.AsyncClient,
 
 
 async def test_login_page_skips_the_form_for_a_valid_session(viewer: httpx.AsyncClient) -> None:
-    answer = await viewer.get("/admin/login?next=/admin/dead")
-    assert (answer.status_code, answer.headers["location"]) == (303, "/admin/dead")
+    response = await viewer.get("/admin/login?next=/admin/dead")
+    assert (response.status_code, response.headers["location"]) == (303, "/admin/dead")
 
 
 async def test_cross_site_navigation_gets_a_reload_page_and_no_new_cookie(anybody: httpx.AsyncClient) -> None:
-    answer = await anybody.get("/admin/jobs/1", headers={"Sec-Fetch-Site": "cross-site"})
-    assert answer.status_code == 200
-    assert 'http-equiv="refresh" content="0"' in answer.text
-    assert "set-cookie" not in answer.headers
+    response = await anybody.get("/admin/jobs/1", headers={"Sec-Fetch-Site": "cross-site"})
+    assert response.status_code == 200
+    assert 'http-equiv="refresh" content="0"' in response.text
+    assert "set-cookie" not in response.headers
 
 
 async def test_logging_out_ends_the_session(admin: httpx.AsyncClient) -> None:

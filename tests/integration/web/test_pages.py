@@ -251,10 +251,10 @@ async def test_unrouted_jobs_are_routed_after_a_preview(
 async def test_error_page_has_the_status_code_and_an_explanation(
     admin: httpx.AsyncClient, path: str, status: int, says: str
 ) -> None:
-    answer = await admin.get(path)
-    assert answer.status_code == status
-    assert says in answer.text
-    assert '<p role="alert">' in answer.text
+    response = await admin.get(path)
+    assert response.status_code == status
+    assert says in response.text
+    assert '<p role="alert">' in response.text
 
 
 async def test_frozen_database_returns_503_without_a_crash(
@@ -270,12 +270,12 @@ async def test_frozen_database_returns_503_without_a_crash(
         try:
             for pid in servers:
                 os.kill(pid, signal.SIGSTOP)
-            answer = await program.get("/admin/api/v1/operations", timeout=40)
+            response = await program.get("/admin/api/v1/operations", timeout=40)
         finally:
             for pid in servers:
                 os.kill(pid, signal.SIGCONT)
-    assert answer.status_code == 503
-    assert answer.json()["error"].startswith("the database cannot be used: ")
+    assert response.status_code == 503
+    assert response.json()["error"].startswith("the database cannot be used: ")
     assert "page_crashed" not in caplog.text
 
 
@@ -290,9 +290,9 @@ async def test_session_terminated_during_a_request_returns_503_without_a_crash(
             "SELECT count(pg_terminate_backend(pid)) FROM pg_locks"
             " WHERE relation = 'outbox.operation'::regclass AND NOT granted",
         )
-        answer = await request
-    assert answer.status_code == 503
-    assert answer.json()["error"].startswith("the database cannot be used: terminating connection")
+        response = await request
+    assert response.status_code == 503
+    assert response.json()["error"].startswith("the database cannot be used: terminating connection")
     assert "page_crashed" not in caplog.text
 
 

@@ -13,11 +13,11 @@ async def test_pause_through_the_api_replaces_an_existing_pause(
     dashboard: ServedDashboard, connection: Connection
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
-        answers = [
+        responses = [
             await program.post("/admin/api/v1/destinations/billing/pause", json=body)
             for body in ({"for": "2h"}, {"why": "incident"}, {"why": "incident"})
         ]
-    assert [each.json()["changed"] for each in answers] == [True, True, False]
+    assert [each.json()["changed"] for each in responses] == [True, True, False]
     assert await one(connection, PAUSE) == ("incident", None)
 
 

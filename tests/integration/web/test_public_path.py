@@ -34,10 +34,10 @@ async def test_every_link_and_redirect_stays_under_admin_path(admin, arrives):
     targets = set()
     for asked in (*PAGES, *FORMS):
         form = {**data, "ids": asked.ids, "destination": asked.destination} if asked in FORMS else None
-        answer = await admin.request(asked.method, asked.example.replace("/admin", arrives, 1), data=form)
-        assert answer.status_code in {200, 303, 409}, asked
-        found = re.findall(r'(?:href|src|action)="([^"#?][^"]*)"', answer.text)
-        targets.update(found or [answer.headers["location"]])
+        response = await admin.request(asked.method, asked.example.replace("/admin", arrives, 1), data=form)
+        assert response.status_code in {200, 303, 409}, asked
+        found = re.findall(r'(?:href|src|action)="([^"#?][^"]*)"', response.text)
+        targets.update(found or [response.headers["location"]])
     assert {f"{BASE}/static/app.js", f"{BASE}/logout", f"{BASE}/destinations/billing"} <= targets
     assert [target for target in targets if not target.startswith(f"{BASE}/")] == []
 
@@ -66,13 +66,13 @@ async def test_login_redirects_only_to_pages_under_admin_path(anybody, wanted, r
 async def test_session_cookie_is_scoped_to_admin_path_at_login_and_logout(anybody, admin, arrives):
     shown = await anybody.get(f"{arrives}/login")
     left = await admin.post(f"{arrives}/logout", data={"form_token": form_token(await admin.get(f"{arrives}/"))})
-    for answer in (shown, left):
-        assert f"Path={BASE}" in answer.headers["set-cookie"].split("; ")
+    for response in (shown, left):
+        assert f"Path={BASE}" in response.headers["set-cookie"].split("; ")
 
 
 async def test_cookie_of_a_dashboard_at_a_parent_path_is_ignored(admin):
-    answer = await admin.get(f"{BASE}/", headers={"Cookie": f"a=b; {admin.headers['cookie']}; relay_session=theirs"})
-    assert answer.status_code == 200
+    response = await admin.get(f"{BASE}/", headers={"Cookie": f"a=b; {admin.headers['cookie']}; relay_session=theirs"})
+    assert response.status_code == 200
 
 
 @arrivals

@@ -34,9 +34,9 @@ async def test_api_date_filter_covers_the_whole_day_and_returns_the_range(dashbo
 
 async def test_redrive_api_rejects_since_and_until_instead_of_ignoring_them(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
-        answer = await program.post("/admin/api/v1/dead/redrive", json=DAY)
-    assert answer.status_code == 400
-    assert answer.json()["error"].startswith("since, until: not a field of this route")
+        response = await program.post("/admin/api/v1/dead/redrive", json=DAY)
+    assert response.status_code == 400
+    assert response.json()["error"].startswith("since, until: not a field of this route")
 
 
 async def test_dashboard_date_filter_covers_the_whole_day_and_shows_the_range(admin: httpx.AsyncClient) -> None:

@@ -49,21 +49,21 @@ async def test_replay_covers_the_whole_range_unless_an_entity_exceeds_the_job_li
     page = await browser.get("/admin/replays/new?destination=billing")
 
     fields = {FORM_TOKEN: form_token(page), "destination": "billing", "in_parts": "1"}
-    answer = await browser.post("/admin/replays", data=fields)
+    response = await browser.post("/admin/replays", data=fields)
 
-    assert (answer.status_code, "rejected: entity order-0" in answer.text) == (status, not replayed)
+    assert (response.status_code, "rejected: entity order-0" in response.text) == (status, not replayed)
     assert await column(connection, "SELECT until - since = interval '6 min' FROM outbox.replay") == replayed
 
 
 @pytest.mark.parametrize("after", ["x", "1:2026-01-01", "x:2026-01-01T00:00Z"])
 async def test_replay_preview_rejects_a_malformed_cursor(browser, after):
-    answer = await browser.get("/admin/replays/new", params={"destination": "billing", "after": after})
+    response = await browser.get("/admin/replays/new", params={"destination": "billing", "after": after})
 
-    assert answer.status_code == 400
+    assert response.status_code == 400
 
 
 @pytest.mark.parametrize("extreme", [{"since": "0001-01-01"}, {"after": f"{'9' * 400}:2222-02-02T00:00Z"}])
 async def test_replay_preview_accepts_an_extreme_date_or_cursor(browser, extreme):
-    answer = await browser.get("/admin/replays/new", params={"destination": "billing", **extreme})
+    response = await browser.get("/admin/replays/new", params={"destination": "billing", **extreme})
 
-    assert answer.status_code == 200
+    assert response.status_code == 200

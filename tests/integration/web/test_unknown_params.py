@@ -24,9 +24,9 @@ async def test_every_route_accepts_a_cache_busting_parameter(
         assert (await admin.get(with_query(asked.example, "_=1&_=2"))).status_code in {200, 303}, asked
     async with dashboard.api_client(TOKENS["admin"]) as program:
         for asked in API:
-            answer = await program.request(asked.method, with_query(asked.example, "_=1"))
+            response = await program.request(asked.method, with_query(asked.example, "_=1"))
             wanted = EMPTY_BODY.get(asked.path, 200) if asked.changes else 200
-            assert (answer.status_code, "unknown parameter" in answer.text[:99]) == (wanted, False), asked
+            assert (response.status_code, "unknown parameter" in response.text[:99]) == (wanted, False), asked
 
 
 async def test_read_routes_ignore_unknown_parameters(
@@ -58,20 +58,20 @@ async def test_misspelled_parameter_is_rejected_with_a_suggestion(dashboard: Ser
     async with dashboard.api_client(TOKENS["viewer"]) as program:
         for path, name in documented:
             for typed in (f"{name}s", name.upper(), name[:-1]):
-                answer = await program.get(f"/admin/api{path}", params={typed: "a"})
-                assert answer.json() == {"error": f"unknown parameter: {typed}; did you mean {name}?"}
+                response = await program.get(f"/admin/api{path}", params={typed: "a"})
+                assert response.json() == {"error": f"unknown parameter: {typed}; did you mean {name}?"}
 
 
 async def test_negated_filter_is_rejected_without_suggesting_its_opposite(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
-        answer = await program.get("/admin/api/v1/dead?destination_not=billing")
-    assert (answer.status_code, "did you mean" in answer.text) == (400, False)
+        response = await program.get("/admin/api/v1/dead?destination_not=billing")
+    assert (response.status_code, "did you mean" in response.text) == (400, False)
 
 
 async def test_more_than_100_query_parameters_are_rejected(dashboard: ServedDashboard) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
-        answer = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
-    assert (answer.status_code, answer.json()) == (400, {"error": "more than 100 parameters"})
+        response = await program.get("/admin/api/v1/dead", params={f"p{number}": "" for number in range(101)})
+    assert (response.status_code, response.json()) == (400, {"error": "more than 100 parameters"})
 
 
 async def test_write_with_an_explicit_target_ignores_unknown_parameters(
@@ -100,8 +100,8 @@ async def test_write_rejects_a_query_parameter_that_looks_like_a_filter_or_optio
             ("replays?from=2h", {"destination": "search"}, "from; accepted parameters: none"),
             ("route?only=a", {}, "only; accepted parameters: none"),
         ):
-            answer = await program.post(f"/admin/api/v1/{path}", json=body)
-            assert (answer.status_code, answer.json()) == (400, {"error": f"unknown parameter: {says}"})
+            response = await program.post(f"/admin/api/v1/{path}", json=body)
+            assert (response.status_code, response.json()) == (400, {"error": f"unknown parameter: {says}"})
     assert await count_audit_entries(connection) == 0
 
 
@@ -115,8 +115,8 @@ async def test_bulk_preview_rejects_parameters_instead_of_ignoring_them(admin: h
         "replays/new?destination=search&from=2h": "unknown parameter: from",
         "route?only=a": "unknown parameter: only",
     }.items():
-        answer = await admin.get(f"/admin/{path}")
-        assert (answer.status_code, says in answer.text) == (400, True), path
+        response = await admin.get(f"/admin/{path}")
+        assert (response.status_code, says in response.text) == (400, True), path
 
 
 async def test_api_accepts_entity_key_and_idempotency_key_as_filter_aliases(
@@ -151,8 +151,8 @@ async def test_list_route_rejects_an_unknown_parameter_that_looks_like_a_filter(
             *("dead?idempotency_key=a", "dead?key=a", "dead?status=done", "dead/groups?id=1"),
             *("operations?job_id=1", "replays?destination=a"),
         ):
-            answer = await program.get(f"/admin/api/v1/{path}")
-            assert (answer.status_code, "unknown parameter" in answer.text) == (400, True), path
+            response = await program.get(f"/admin/api/v1/{path}")
+            assert (response.status_code, "unknown parameter" in response.text) == (400, True), path
         differing = await program.get("/admin/api/v1/jobs?entity=a&entity_key=b")
     assert (differing.status_code, "entity_key" in differing.text) == (400, True)
     for name in ("entity_key", "idempotency_key"):
@@ -177,6 +177,6 @@ async def test_write_rejects_an_unsupported_body_field_that_would_limit_its_scop
             ("destinations/billing/pause", {"until": "2030-01-01"}),
             ("destinations/billing/resume", {"for": "1h"}),
         ):
-            answer = await program.post(f"/admin/api/v1/{path}", json=body)
-            assert (answer.status_code, answer.json()["error"].partition(":")[0]) == (400, next(iter(body))), path
+            response = await program.post(f"/admin/api/v1/{path}", json=body)
+            assert (response.status_code, response.json()["error"].partition(":")[0]) == (400, next(iter(body))), path
     assert await count_audit_entries(connection) == 0

@@ -20,13 +20,13 @@ async def test_retry_button_of_a_due_job_ends_the_wait_for_its_destination(
         web={"port": port, "admin_token": {"env": "ADMIN"}},
     )
     assert (await installation.command("sync")).code == 0
-    receiver.answer = status(503, Retry_After="3600")
+    receiver.responder = status(503, Retry_After="3600")
     await connection.execute("INSERT INTO outbox.job (destination, topic, payload) VALUES ('billing', 'a', '{}')")
     await installation.start()
     await until(connection, "SELECT EXISTS (SELECT FROM outbox.replica WHERE state -> 'billing' ? 'breaker')")
     await until(connection, "SELECT status = 'pending' FROM outbox.job")
     await connection.execute("UPDATE outbox.job SET run_at = now(), planned_at = NULL")
-    receiver.answer = accept
+    receiver.responder = accept
 
     async with dashboard_window(chromium, f"http://127.0.0.1:{port}") as page:
         await page.goto("/admin/jobs/1")

@@ -115,11 +115,11 @@ def test_invalid_value_is_rejected_with_its_path(engine: Engine, path: str) -> N
     assert f"'/{whole}'" in text or (f"at '{'/' * bool(above)}{above.replace('.', '/')}'" in text and key in text)
 
 
-@pytest.mark.parametrize("sentence", CONTRADICTORY)
-def test_conflicting_values_fail_the_render_with_an_explanation(engine: Engine, sentence: str) -> None:
+@pytest.mark.parametrize("message", CONTRADICTORY)
+def test_conflicting_values_fail_the_render_with_an_explanation(engine: Engine, message: str) -> None:
     with pytest.raises(RenderError) as refused:
-        engine.render(DATABASE | CONTRADICTORY[sentence])
-    assert sentence in str(refused.value)
+        engine.render(DATABASE | CONTRADICTORY[message])
+    assert message in str(refused.value)
 
 
 def test_minimum_grace_period_for_drain_s_is_accepted(engine: Engine) -> None:

@@ -106,9 +106,9 @@ async def test_helm_test_passes_in_strict_mode(several, tmp_path: Path) -> None:
         assert await script.wait() == 0
 
 
-@pytest.mark.parametrize(("name", "path", "answer"), [("", "/wake", 202), ("north", "/wake/north", 401)])
+@pytest.mark.parametrize(("name", "path", "status_code"), [("", "/wake", 202), ("north", "/wake/north", 401)])
 async def test_helm_test_sends_a_wake_request_and_continues_if_it_is_rejected(
-    database: str, tmp_path: Path, name: str, path: str, answer: int
+    database: str, tmp_path: Path, name: str, path: str, status_code: int
 ) -> None:
     groups = {"database": {"sleep_after_s": 60}, "web": {"wake_token": {"env": "TOKEN"}}}
     if name:
@@ -119,14 +119,14 @@ async def test_helm_test_sends_a_wake_request_and_continues_if_it_is_rejected(
 
     async def deliver(arrival):
         await connection.execute("DELETE FROM outbox.job")
-        return await status(answer)(arrival)
+        return await status(status_code)(arrival)
 
     async with await psycopg.AsyncConnection.connect(database, autocommit=True) as connection, Receiver() as replica:
         await connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
-        replica.answer = deliver
+        replica.responder = deliver
         argv = [sys.executable, CHART / "files/deliver.py", "billing", f"--wake={replica.url().split('/')[2]}"]
         environment = {"RELAY_CONFIG": str(tmp_path / "relay.yaml"), "TOKEN": TOKEN}
         done = await asyncio.to_thread(subprocess.run, argv, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert [(each.path, each.headers["Authorization"]) for each in replica.arrivals] == [(path, f"Bearer {TOKEN}")]
-    assert ("failed (401)" in done.stdout) == (answer == 401)
+    assert ("failed (401)" in done.stdout) == (status_code == 401)

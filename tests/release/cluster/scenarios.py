@@ -15,7 +15,7 @@ async def run_short(release: HelmRelease) -> None:
     await lifecycle.install(release)
     async with south.flowing():
         await _test_upgrade_and_roll_back(release)
-    assert south.answered("audit")
+    assert south.completed("audit")
     databases.assert_isolated([north, south])
 
 

@@ -16,13 +16,13 @@ from tests.support.receiver import Arrival, Receiver
 ENTITIES = 20
 PAUSE_S = 0.1
 #: The response time is twice PAUSE_S, so that a pod has requests in flight whenever it is stopped.
-ANSWER_S = 0.2
+LATENCY_S = 0.2
 INSERT = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('order.paid', %s, %s, '{}')"
 
 
 async def respond_slowly(_arrival: Arrival) -> web.StreamResponse:
     """Returns 204 after a delay, like a receiver that processes the request."""
-    await asyncio.sleep(ANSWER_S)
+    await asyncio.sleep(LATENCY_S)
     return web.Response(status=204)
 
 
@@ -86,12 +86,12 @@ class Traffic:
         seen = oracle.from_arrivals(self.arrivals(destination))
         return [replace(each, job=int(each.source.key.rpartition("-")[2])) for each in seen]
 
-    def answered(self, destination: str) -> set[str]:
+    def completed(self, destination: str) -> set[str]:
         """Returns the idempotency keys of the jobs that a destination has responded to."""
         return {each.key for each in self.arrivals(destination) if each.ended is not None}
 
     async def _delivered(self, keys: set[str]) -> None:
-        await until(lambda: keys <= self.answered("billing"), f"the delivery of the jobs of {self.name}")
+        await until(lambda: keys <= self.completed("billing"), f"the delivery of the jobs of {self.name}")
 
     async def _produce(self) -> None:
         async with await psycopg.AsyncConnection.connect(self._dsn, autocommit=True) as connection:

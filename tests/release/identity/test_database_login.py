@@ -88,8 +88,8 @@ async def findings(installation: Installation) -> list[tuple[str, str, str]]:
 
 
 async def fault(installation: Installation) -> str:
-    [sentence] = [sentence for _, level, sentence in await findings(installation) if level == "fault"]
-    return sentence
+    [message] = [message for _, level, message in await findings(installation) if level == "fault"]
+    return message
 
 
 @pytest.mark.parametrize("identity", ["aws", "google", "azure"])
@@ -125,12 +125,12 @@ async def test_check_suggests_a_fix_for_a_missing_credential_or_permission(
     cloud = request.getfixturevalue(identity)
     installation = relay(identity, cloud)
     cloud.refusing = True
-    assert credential in (sentence := await fault(installation))
-    assert "was not contacted: database.identity got no token from" in sentence
+    assert credential in (message := await fault(installation))
+    assert "was not contacted: database.identity got no token from" in message
     assert server.verifier.seen == []
     cloud.refusing, server.verifier.accepts = False, lambda _user, _token: False
-    assert permission in (sentence := await fault(installation))
-    assert "rejected the login" in sentence
+    assert permission in (message := await fault(installation))
+    assert "rejected the login" in message
 
 
 async def test_cloud_sdk_is_imported_and_required_only_if_an_identity_is_configured(
@@ -229,7 +229,7 @@ async def test_provider_outage_keeps_existing_connections_and_delays_new_connect
 ) -> None:
     google.lifetime_s = 2
     replica = await relay("google", google, connection_max_age_s=4, connect_timeout_s=3).start()
-    google.answer = 403, ""
+    google.token_response = 403, ""
     failed = await replica.event("database_token_failed", provider="google")
     assert "Google refused a token with 403" in failed["why"]
     overdue = "SELECT 1 FROM pg_stat_activity WHERE usename = 'relay' AND backend_start < now() - interval '6 s'"
@@ -239,7 +239,7 @@ async def test_provider_outage_keeps_existing_connections_and_delays_new_connect
     await eventually(lambda: asyncio.to_thread(server.run, "SELECT 1 FROM outbox.job WHERE status = 'done'"))
     server.end_sessions()
     assert "got no token from Google Cloud: Google refused" in (await replica.event("login_refused"))["why"]
-    google.answer = None
+    google.token_response = None
     server.run(INSERT)
     await receiver.wait_for(2)
     assert len(replica.logged("database_token_failed")) == 1

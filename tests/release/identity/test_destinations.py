@@ -126,7 +126,7 @@ async def test_provider_failure_is_shown_to_the_operator_and_uses_no_attempt(
     installation.configure(destinations, web={"port": port, "admin_token": {"env": "ADMIN"}})
     assert (await installation.command("sync")).code == 0
     clouds["aws"].refusing = clouds["azure"].refusing = True
-    clouds["google"].answer = 404, ""
+    clouds["google"].token_response = 404, ""
     await connection.execute(INSERT, [list(destinations), 5])
     await installation.start()
     await until(connection, DONE, 5)
@@ -183,7 +183,7 @@ async def test_cloud_credentials_never_appear_in_the_database_logs_traces_or_out
             status=401, text="\n".join(form for text in own for form in list(secret_encodings(text))[::4])
         )
 
-    receiver.answer, port = repeat, free_port()
+    receiver.responder, port = repeat, free_port()
     async with Collector() as collector:
         installation.environment |= {
             "RELAY_LOG_LEVEL": "debug",
@@ -259,12 +259,12 @@ async def test_check_requests_a_token_from_each_provider_and_suggests_a_fix_on_f
     assert [len(each.calls) for each in clouds.values()] == [1] * 3
     for each in clouds.values():
         each.refusing = True
-    code, levels, sentences = await findings()
+    code, levels, messages = await findings()
     assert (code, levels, receiver.arrivals) == (1, ["fault"] * 3, [])
-    for cloud, sentence, remedy in zip(AUTH, sentences, ("trust policy", "roles/iam", "federated"), strict=True):
-        assert sentence.startswith(f"{cloud}, {cloud}-2: {MISSING_CREDENTIAL_ERRORS[cloud]}: ")
-        assert remedy in sentence
-        assert POD_TOKEN not in sentence
+    for cloud, message, remedy in zip(AUTH, messages, ("trust policy", "roles/iam", "federated"), strict=True):
+        assert message.startswith(f"{cloud}, {cloud}-2: {MISSING_CREDENTIAL_ERRORS[cloud]}: ")
+        assert remedy in message
+        assert POD_TOKEN not in message
 
 
 async def test_ping_reports_missing_credentials(installation, receiver):
@@ -280,7 +280,7 @@ async def test_ping_reports_missing_credentials(installation, receiver):
     ("cloud", "remedy"), [("aws", "lambda:InvokeFunctionUrl"), ("google", "roles/run.invoker"), ("azure", "app role")]
 )
 async def test_ping_suggests_the_required_cloud_permission_after_a_403(installation, receiver, cloud, remedy):
-    receiver.answer = status(403)
+    receiver.responder = status(403)
     installation.configure(one_of_each(receiver))
     done = await installation.command("ping", cloud)
     assert (done.code, len(receiver.arrivals)) == (1, 1)

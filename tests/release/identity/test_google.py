@@ -33,7 +33,7 @@ def test_key_file_takes_precedence_over_the_metadata_server(google, azure, tmp_p
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     # Any OAuth 2 endpoint can stand in for Google's.
     address = f"{azure.environment['AZURE_AUTHORITY_HOST']}{azure.environment['AZURE_TENANT_ID']}/oauth2/v2.0/token"
-    azure.answer = 200, json.dumps({"access_token": "of-the-key", "expires_in": 3600})
+    azure.token_response = 200, json.dumps({"access_token": "of-the-key", "expires_in": 3600})
     account = {"type": "service_account", "client_email": ACCOUNT, "private_key": pem.decode(), "token_uri": address}
     (tmp_path / "key.json").write_text(json.dumps(account | {"project_id": "project"}))
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key.json"))
@@ -68,6 +68,6 @@ def test_missing_key_file_error_mentions_its_environment_variable(tmp_path, monk
 
 
 def test_unlinked_service_account_error_mentions_the_gke_annotation(google):
-    google.answer = 404, "Your Kubernetes service account is not annotated with a target Google service account"
+    google.token_response = 404, "Your Kubernetes service account is not annotated with a target Google service account"
     with pytest.raises(IdentityError, match=r"404: .*iam\.gke\.io/gcp-service-account"):
         Google().id_token(AUDIENCE)

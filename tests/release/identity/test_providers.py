@@ -55,7 +55,7 @@ async def test_aws_signatures_switch_to_renewed_credentials(send, aws, receiver,
 async def test_requests_succeed_during_a_provider_outage_while_the_token_is_valid(send, google, monkeypatch):
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     assert await send(GOOGLE) == 204
-    google.answer = 404, ""
+    google.token_response = 404, ""
     while len(google.calls) < 2:
         assert await send(GOOGLE) == 204
     assert [await send(GOOGLE) for _ in range(20)] == [204] * 20
@@ -65,7 +65,7 @@ async def test_token_rejected_with_401_is_replaced_within_the_same_attempt(send,
     async def refuse_the_first(arrival):
         return web.Response(status=401 if arrival.headers["Authorization"].endswith(google.issued[0]) else 204)
 
-    receiver.answer = refuse_the_first
+    receiver.responder = refuse_the_first
     assert await send(GOOGLE) == 204
     assert [each.status for each in receiver.arrivals] == [401, 204]
 
@@ -76,7 +76,7 @@ async def test_time_spent_fetching_a_token_does_not_shorten_the_receivers_deadli
         return await accept(arrival)
 
     assert await send(GoogleIdentity("imports-the-library")) == 204
-    receiver.answer = slow
+    receiver.responder = slow
     with google.slow():
         sending = asyncio.create_task(send(GOOGLE, deadline_s=3))
         await asyncio.sleep(1.6)

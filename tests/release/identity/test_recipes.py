@@ -91,13 +91,13 @@ async def test_row_changes_reach_a_fifo_queue_once_and_in_order_despite_a_killed
 
     async def forward(arrival):
         """Delays SQS responses until the replica is killed, so that jobs already in the queue are sent again."""
-        answer = await client.post(sqs.meta.endpoint_url, content=arrival.body, headers=dict(arrival.headers))
+        response = await client.post(sqs.meta.endpoint_url, content=arrival.body, headers=dict(arrival.headers))
         if len(receiver.arrivals) > 20:
             stored.set()
             await killed.wait()
-        return web.Response(status=answer.status_code, body=answer.content)
+        return web.Response(status=response.status_code, body=response.content)
 
-    receiver.answer = forward
+    receiver.responder = forward
     await follow_sqs_recipe(installation, receiver.url("/"), queue, replica={"lease_s": 20}, defaults={"deadline_s": 8})
     await connection.cursor().executemany(WRITE, [(key, version) for version in range(15) for key in IDS])
     await connection.execute("DELETE FROM orders")

@@ -75,19 +75,19 @@ def test_pod_identity_agent_rejection_mentions_the_eks_service_principal(aws_con
 def test_unreachable_token_server_error_suggests_allowing_network_access(aws, google, azure):
     with aws.down(), google.down(), azure.down():
         said = failures()
-    assert [cloud for cloud, sentence in said.items() if "let this process reach" not in sentence] == []
+    assert [cloud for cloud, message in said.items() if "let this process reach" not in message] == []
 
 
 def test_token_request_times_out_if_the_server_never_responds(aws, google, azure):
     with aws.slow(), google.slow(), azure.slow():
         said = failures()
-    assert [cloud for cloud, sentence in said.items() if "did not answer" not in sentence] == []
+    assert [cloud for cloud, message in said.items() if "did not answer" not in message] == []
     assert max(len(each.calls) for each in (aws, google, azure)) <= 2
 
 
 @pytest.mark.parametrize("body", [POD_TOKEN, json.dumps({"token": POD_TOKEN})])
 def test_malformed_response_is_not_quoted(aws, google, azure, body):
-    aws.answer = google.answer = azure.answer = 200, body
+    aws.token_response = google.token_response = azure.token_response = 200, body
     assert failures().keys() == FETCHERS.keys()
 
 

@@ -229,13 +229,13 @@ async def test_container_migrates_syncs_checks_delivers_and_stops_cleanly(
 async def test_stopping_container_finishes_the_jobs_in_flight(
     containers: Containers, receiver: Receiver, new_database: str
 ) -> None:
-    answer = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def slowly(_arrival: Arrival) -> web.StreamResponse:
-        await answer.wait()
+        await may_respond.wait()
         return web.Response(status=204)
 
-    receiver.answer = slowly
+    receiver.responder = slowly
     for verb in ("migrate", "sync"):
         assert (await asyncio.to_thread(containers.run, verb)).code == 0
     replica = containers.start()
@@ -243,7 +243,7 @@ async def test_stopping_container_finishes_the_jobs_in_flight(
     await receiver.wait_arrived(1)
     containers.store.podman("kill", f"--signal={signal.SIGTERM.name}", replica.name)
     await replica.logged("stopping")
-    answer.set()
+    may_respond.set()
     assert await asyncio.to_thread(replica.ended) == 0
     assert await statuses(new_database) == ["done"]
     assert [each for each in replica.logs() if each["level"] in {"warning", "error"}] == []

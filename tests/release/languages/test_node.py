@@ -109,7 +109,7 @@ def test_table_says_which_libraries_need_json_stringify(app: NodeApp) -> None:
     install_outbox(app, "prisma")
     app.shell("node payloads.js")
     intact = [topic for _, topic, _, payload, _ in jobs(app.dsn) if payload == '[{"order_id":42}]']
-    assert intact == [f"{library}.{answer}" for library, answer, _ in table(PAGE, "library")]
+    assert intact == [f"{library}.{outcome}" for library, outcome, _ in table(PAGE, "library")]
 
 
 @pytest.mark.usefixtures("strict_mode")

@@ -54,6 +54,6 @@ async def test_github_and_shopify_middleware_accept_only_unmodified_signed_reque
     )
     job = replace(JOB, topic=topic, idempotency_key="key-7")
     async with Sender() as sender:
-        answer = await sender.send(shop, build_headers(job, shop, 0), job.body + added)
-    assert isinstance(answer, Response)
-    assert (answer.status, answer.headers.get("x-handled")) == (status, handled), answer.body
+        response = await sender.send(shop, build_headers(job, shop, 0), job.body + added)
+    assert isinstance(response, Response)
+    assert (response.status, response.headers.get("x-handled")) == (status, handled), response.body

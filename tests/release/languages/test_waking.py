@@ -36,7 +36,7 @@ async def test_wake_example_sends_one_request_and_does_not_fail_on_a_redirect_or
     [example] = blocks("docs/produce/waking.md", language)
     (tmp_path / file).write_text(f"{example}\n{call}\n")
     async with Receiver() as relay:
-        relay.answer = status(code, Location=relay.url("/elsewhere"))
+        relay.responder = status(code, Location=relay.url("/elsewhere"))
         environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "GOCACHE": str(GO_CACHE)}
         process = await asyncio.create_subprocess_shell(
             command,

@@ -78,7 +78,7 @@ def upgrade(old, new):
 
 
 async def leave_jobs_in_every_status(installation, receiver):
-    receiver.answer = respond_by_entity
+    receiver.responder = respond_by_entity
     async with connected(installation.dsn) as connection:
         await connection.execute(SETUP)
         await connection.execute(INSERT)
@@ -115,7 +115,7 @@ async def test_jobs_in_every_status_survive_pg_upgrade_and_are_delivered_in_orde
         assert await run(dsn, "SELECT pg_current_xact_id()::text::bigint >> 32") == [(EPOCH,)]
         assert await run(dsn, STORED) == before
 
-        receiver.answer = accept
+        receiver.responder = accept
         async with connected(dsn) as connection:
             await connection.execute(INSERT)
             await connection.execute("INSERT INTO orders VALUES (1)")

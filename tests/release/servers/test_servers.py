@@ -41,7 +41,7 @@ async def test_waf_challenge_with_status_202_loses_no_job_and_is_reported(instal
     replica = await installation.start()
     jobs = await insert(connection, 19)
     await until(connection, ALL_DONE)
-    receiver.answer = status(202, x_amzn_waf_action="challenge")
+    receiver.responder = status(202, x_amzn_waf_action="challenge")
     jobs += await insert(connection, 181)
 
     async def is_critical():
@@ -51,7 +51,7 @@ async def test_waf_challenge_with_status_202_loses_no_job_and_is_reported(instal
     await eventually(is_critical, every_s=1)
     assert "AWS WAF" in (await replica.event("destination_failing"))["why"]
     assert (await counts(connection))["done"] == 19
-    receiver.answer = accept
+    receiver.responder = accept
     await receiver.wait_until(lambda arrivals: sum(each.status == 204 for each in arrivals) >= len(jobs), 300)
     assert sorted(each.sequence for each in receiver.arrivals if each.status == 204) == jobs
 

@@ -27,12 +27,12 @@ async def test_stored_error_responses_are_cleared_when_an_older_replica_deletes_
     old = await asyncio.to_thread(release_installation, RELEASE_1_13, sandbox, tmp_path, new_database, fresh=False)
     old.configure({"crm": {"url": receiver.url(), "topics": ["*"]}}, retention={"done_s": done_s, "sweep_s": 0.1})
     assert (await old.command("sync")).code == 0
-    receiver.answer = echo
+    receiver.responder = echo
     async with connected(new_database) as connection:
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
         replica = await old.start()
         await until(connection, "SELECT EXISTS (SELECT FROM outbox.attempt WHERE response <> '')")
-        receiver.answer = accept
+        receiver.responder = accept
         await until(connection, "SELECT NOT EXISTS (SELECT FROM outbox.job)")
         assert await replica.stop() == 0
         assert await column(connection, "SELECT DISTINCT response FROM outbox.attempt") == [b""]

@@ -102,7 +102,7 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
     assert (await old.command("migrate")).code == 0
 
     async def more_are_delivered():
-        await receiver.wait_for(len(receiver.answered) + 60)
+        await receiver.wait_for(len(receiver.completed) + 60)
 
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT max(version) FROM outbox.migration") == schema

@@ -68,7 +68,7 @@ class RecordingChecker:
             yield f"the recording ends at {format_time(self._end_s)}"
         for kind, every_s in (("metrics", MINUTE), ("status", HOUR)):
             if (records := sum(1 for _ in self._read(kind))) < self._end_s / every_s:
-                yield f"only {records} requests for the {kind} were answered"
+                yield f"only {records} requests for the {kind} received a response"
         logged = Counter(each.event["event"] for each in self._read("log"))
         self._report(f"the log has {dict(logged.most_common())}")
         yield from (f"a replica has logged {name}" for name in _BUGS & logged.keys())

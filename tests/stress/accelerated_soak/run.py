@@ -42,7 +42,7 @@ _PHASE_S = 20
 async def run_script(installation: Installation, folder: Path, seed: int, until_s: float) -> None:
     """Records the script up to `until_s` in the folder."""
     run = _Run(installation, Recording(folder), seed, until_s)
-    async with Receiver(run.answer) as receiver:
+    async with Receiver(run.respond) as receiver:
         await run.install(receiver)
         await run.play()
         # Wait here without a timeout: the default one-minute wait is too short for a stall on the accelerated clock.
@@ -58,11 +58,11 @@ class _Run:
         self._provider = oauth_provider.OAuthProvider(expires_in=script.HOUR)
         self._replicas = Replicas(installation, recording)
 
-    async def answer(self, arrival: Arrival) -> web.StreamResponse:
+    async def respond(self, arrival: Arrival) -> web.StreamResponse:
         name = arrival.path[1:]
         if name == "token":
             self._recording.add("tokens")
-            return await self._provider.answer(arrival)
+            return await self._provider.respond(arrival)
         if name == "ops":
             self._recording.add("events", **json.loads(arrival.body))
             return web.Response(status=204)

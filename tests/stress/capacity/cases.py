@@ -125,10 +125,10 @@ class PoisonJobCase(Case):
     after_s: float = 0.0
 
     async def measure(self, installation, _folder):
-        async def answer(arrival):
+        async def respond(arrival):
             return web.Response(status=204 if b"good" in arrival.body else self.status)
 
-        async with Receiver(answer) as receiver, self.served(installation, receiver.url()):
+        async with Receiver(respond) as receiver, self.served(installation, receiver.url()):
             await self.insert(installation, "bad", self.bad)
             waits_s = []
             for _ in range(3 if self.every_s else 1):
@@ -165,14 +165,14 @@ class SteadyTrafficCase(Case):
     async def measure(self, installation, _folder):
         rng, inserted_s, began_s = random.Random(1), {}, math.inf
 
-        async def answer(arrival):
+        async def respond(arrival):
             if self.fails and rng.random() < 1 / 3:
                 return web.Response(status=502)
             is_slow = self.slows and 20 < arrival.started - began_s < 60
             await asyncio.sleep(16 if b"bad" in arrival.body else 8 if is_slow else 0.1)
             return web.Response(status=204)
 
-        async with Receiver(answer) as receiver, self.served(installation, receiver.url()):
+        async with Receiver(respond) as receiver, self.served(installation, receiver.url()):
             began_s = time.monotonic()
             for number in range(round(100 * self.per_s)):
                 await asyncio.sleep(began_s + number / self.per_s - time.monotonic())

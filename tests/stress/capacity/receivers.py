@@ -26,13 +26,13 @@ async def unlimited_receiver(_folder, *, takes_s, failing=0.0, status=503):
     """Yields the URL of a receiver that takes any number of requests, and fails a share of them at random."""
     rng = random.Random(1)
 
-    async def answer(_arrival):
+    async def respond(_arrival):
         if rng.random() < failing:
             return web.Response(status=status)
         await asyncio.sleep(takes_s)
         return web.Response(status=204)
 
-    async with Receiver(answer) as receiver:
+    async with Receiver(respond) as receiver:
         yield receiver.url()
 
 

@@ -75,7 +75,7 @@ class _Mirror:
         self._copy = copy
         self._work = Workload(plan.rows)
         self._installation = Installation(sandbox, sandbox.path, dsn)
-        self._receiver = Receiver(self._answer)
+        self._receiver = Receiver(self._respond)
         self._random = random.Random(f"{seed}-receiver")
         self._kills_due = 0
         self._killed: asyncio.Queue[str] = asyncio.Queue()
@@ -145,7 +145,7 @@ class _Mirror:
                 name = await self._killed.get()
             await self._installation.start(name)
 
-    async def _answer(self, arrival: Arrival) -> web.Response:
+    async def _respond(self, arrival: Arrival) -> web.Response:
         self._receiver.arrivals.clear()  # a long run would accumulate too many
         if self._random.random() < _REFUSED:
             return web.Response(status=500)

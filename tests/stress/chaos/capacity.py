@@ -13,7 +13,7 @@ class Capacity:
         self._taken_for_s = places / per_s
         self._taken_s = deque[float](maxlen=places)
         #: Response time of an accepted request.
-        self.answer_s = self._taken_for_s if at_once else 0.0
+        self.latency_s = self._taken_for_s if at_once else 0.0
 
     def takes(self, now_s: float) -> bool:
         """Returns whether there is capacity for a request, and if so, counts the request."""

@@ -82,9 +82,9 @@ def chaos(
             try:
                 # Each run has its own event loop, so that no task outlives the run.
                 with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-                    verdict = runner.run(_verdict(installation, sandbox.path, plan, seconds))
-                report(json.dumps({**verdict.as_json(), "seconds": round(time.monotonic() - began_s)}))
-                _conclude(verdict, report, allows_late=allows_late)
+                    result = runner.run(_run_experiment(installation, sandbox.path, plan, seconds))
+                report(json.dumps({**result.as_json(), "seconds": round(time.monotonic() - began_s)}))
+                _conclude(result, report, allows_late=allows_late)
             except BaseException:
                 if folder := pytestconfig.getoption("keep"):
                     _keep(installation, sandbox.path, folder / str(seed))
@@ -100,7 +100,7 @@ def _garbage_collected() -> Iterator[None]:
     gc.collect()
 
 
-async def _verdict(installation: Installation, folder: Path, plan: Plan, seconds: int) -> RunResult:
+async def _run_experiment(installation: Installation, folder: Path, plan: Plan, seconds: int) -> RunResult:
     async with (
         watchdog(seconds + _HANGS_AFTER_S, installation),
         start_experiment(installation, folder, plan) as experiment,
@@ -108,10 +108,10 @@ async def _verdict(installation: Installation, folder: Path, plan: Plan, seconds
         return await run(experiment, seconds)
 
 
-def _conclude(verdict: RunResult, report: Callable[[object], None], *, allows_late: bool) -> None:
-    lines = [f"NOT HELD: {each}" for each in verdict.faults[:_SHOWN]]
-    lines += [f"LATE: {each}" for each in verdict.delays[:_SHOWN]]
-    if verdict.faults or (verdict.delays and not allows_late):
+def _conclude(result: RunResult, report: Callable[[object], None], *, allows_late: bool) -> None:
+    lines = [f"NOT HELD: {each}" for each in result.faults[:_SHOWN]]
+    lines += [f"LATE: {each}" for each in result.delays[:_SHOWN]]
+    if result.faults or (result.delays and not allows_late):
         pytest.fail("\n".join(lines), pytrace=False)
     for line in lines:
         report(line)

@@ -55,7 +55,7 @@ class Look:
     claims: list[int]
 
 
-async def crash(members: Sequence[AppDatabase], answers: Responder, rng: random.Random) -> int:
+async def crash(members: Sequence[AppDatabase], responder: Responder, rng: random.Random) -> int:
     """Kills and restarts the server of `members`. Returns the number of claims that the first database lost.
 
     The WAL writer is stopped shortly before, and the server is killed immediately after a claim. The last jobs claimed
@@ -74,7 +74,7 @@ async def crash(members: Sequence[AppDatabase], answers: Responder, rng: random.
     await asyncio.to_thread(start, postgres)
     await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
     for member in members:
-        sent = answers.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
+        sent = responder.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
         member.blows.append(FaultWindow("%", look.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()

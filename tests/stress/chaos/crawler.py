@@ -24,7 +24,7 @@ _BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
 _IDS = range(1, 20)
 
 
-class _Answer(NamedTuple):
+class _Response(NamedTuple):
     status: int
     text: str
     cookie: str
@@ -123,13 +123,13 @@ class PageCrawler:
         return await self._read("portal", session.database, path, {"Cookie": session.cookie})
 
     async def _read(self, kind: str, database: str, path: str, headers: Mapping[str, str]) -> str:
-        answer = await self._ask("GET", path, headers)
-        self.pages.append(Page(kind, database, path, answer.status, find_tags(answer.text)))
-        return answer.text
+        response = await self._ask("GET", path, headers)
+        self.pages.append(Page(kind, database, path, response.status, find_tags(response.text)))
+        return response.text
 
     async def _ask(
         self, method: str, path: str, headers: Mapping[str, str], form: Mapping[str, str] | None = None
-    ) -> _Answer:
+    ) -> _Response:
         ports = self._fleet.ports[self._rng.choice(self._fleet.names)]
         is_admin = path.startswith("/admin")
         address = f"http://127.0.0.1:{ports.web if is_admin else ports.portal}"
@@ -139,4 +139,4 @@ class PageCrawler:
             client.request(method, address + path, headers=headers, data=form, allow_redirects=False) as response,
         ):
             cookie = response.headers.get("Set-Cookie", "").partition(";")[0]
-            return _Answer(response.status, await response.text(), cookie)
+            return _Response(response.status, await response.text(), cookie)

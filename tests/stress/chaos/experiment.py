@@ -50,7 +50,7 @@ class Experiment:
     servers: list[Server]
     members: list[AppDatabase]
     listing: DatabaseList | None
-    answers: Responder
+    responder: Responder
     balancer: Balancer
     fleet: Fleet
     operators: Operators
@@ -97,9 +97,9 @@ async def start_experiment(installation: Installation, folder: Path, plan: Plan)
         poolers = await stack.enter_async_context(contextlib.AsyncExitStack())
         await asyncio.gather(*(server.prepare(plan) for server in servers))
         shaped = settings.templated_destinations(plan)
-        answers = Responder(plan.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
+        responder = Responder(plan.seed, hang_s=1.3 * DEADLINE_S, slow_s=0.6 * DEADLINE_S, shaped=shaped)
         tls, ca_file = _tls(folder) if plan.has("https") else (None, None)
-        receiver = await stack.enter_async_context(Receiver(answers, tls=tls, cancels=True))
+        receiver = await stack.enter_async_context(Receiver(responder, tls=tls, cancels=True))
         balancer, journal = Balancer(f"{plan.seed}-balancer"), Journal()
         stack.push_async_callback((await balancer.start()).cleanup)
         origin = f"{'https' if tls else 'http'}://127.0.0.1:{receiver.port}"
@@ -128,7 +128,7 @@ async def start_experiment(installation: Installation, folder: Path, plan: Plan)
         stack.callback(asyncio.create_task(stalls.watch(fleet.pids, journal.stalls)).cancel)
         operators = Operators(fleet, journal, commands_wake=plan.commands_wake)
         experiment = Experiment(
-            plan, installation, servers, members, listing, answers, balancer, fleet, operators, journal
+            plan, installation, servers, members, listing, responder, balancer, fleet, operators, journal
         )
         for home, server in zip(homes, servers, strict=True) if plan.has("pooler") else ():
             stack.callback(asyncio.create_task(_restart_pooler(experiment, poolers, home, server)).cancel)

@@ -154,7 +154,7 @@ class FaultInjector:
                 (each for each in self._experiment.members if each.server is server), key=lambda each: each.left
             )
             with self._experiment.excused(server):
-                self.forgotten_claims += await crash(members, self._experiment.answers, rng)
+                self.forgotten_claims += await crash(members, self._experiment.responder, rng)
             self.crashes += 1
             self.kills += 1
 

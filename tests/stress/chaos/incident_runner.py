@@ -77,15 +77,15 @@ class IncidentRunner:
         # The first database never leaves the list.
         database = experiment.members[0].name if incident.one_database else None
         self._excuse(name, Exemption(time.monotonic(), database=database, destination=name))
-        if incident.answer is not None:
-            experiment.answers.broken[name] = (incident, database)
+        if incident.status is not None:
+            experiment.responder.broken[name] = (incident, database)
 
     def _excuse(self, incident: str, excuse: Exemption) -> None:
         excuse.incident = incident
         self._excuses[incident].append(excuse)
         self._journal.excuses.append(excuse)
 
-    async def stand(self, verdict: RunResult) -> None:
+    async def stand(self, result: RunResult) -> None:
         """Keeps all incidents active for one delay bound, and then records the findings.
 
         The incidents that involve no jobs (`silent` and `misconfigured`) are only active during this step.
@@ -111,7 +111,7 @@ class IncidentRunner:
         else:
             await self._wait_and_inspect()
         if "misconfigured" in self._excuses:
-            self._judge_refusal(verdict)
+            self._judge_refusal(result)
             experiment.fleet.write(refuser)
             self._journal.refusals.append((refuser, began_s, time.monotonic() + experiment.plan.reload_s))
 
@@ -122,16 +122,16 @@ class IncidentRunner:
         await self._until(lambda: False, seconds)
         self._journal.inspections.append(await self._experiment.operators.inspect())
 
-    def _judge_refusal(self, verdict: RunResult) -> None:
+    def _judge_refusal(self, result: RunResult) -> None:
         found = {code for each in self._journal.inspections[-1].findings.values() for code, _ in each}
         if not found.issuperset(INCIDENTS["misconfigured"].codes):
-            verdict.unexplained += 1
-            verdict.faults.append(f"a replica has refused its file, and the findings are only {sorted(found)}")
+            result.unexplained += 1
+            result.faults.append(f"a replica has refused its file, and the findings are only {sorted(found)}")
 
-    async def repair(self, verdict: RunResult) -> None:
+    async def repair(self, result: RunResult) -> None:
         """Repairs the receivers, runs the remedies, and waits for the jobs. The application must have stopped."""
         experiment = self._experiment
-        experiment.answers.broken.clear()
+        experiment.responder.broken.clear()
         repaired_s = time.monotonic()
         # Requests that reached the broken receiver must settle first, or their retries would be scheduled after the
         # remedy command.
@@ -142,14 +142,14 @@ class IncidentRunner:
         if experiment.plan.wakes:
             await self._fall_asleep()
         aided = [each for each in self._incidents if each.has_jobs and each.name != "unrouted" and not each.is_outage]
-        await self._remedies(aided, verdict)
+        await self._remedies(aided, result)
         await experiment.operators.replay(self._rng.choice(experiment.served()), STEADY)
         await self._all_arrived()
         if "unrouted" in self._excuses:
             experiment.fleet.routed = True
             experiment.fleet.reload()
             # A replica learns of the new destination from its file.
-            await self._remedies([INCIDENTS["unrouted"]], verdict, after_s=experiment.plan.reload_s)
+            await self._remedies([INCIDENTS["unrouted"]], result, after_s=experiment.plan.reload_s)
 
     async def _recover(self, incidents: list[Incident], repaired_s: float) -> None:
         """Waits for early tries to deliver the delayed jobs after an outage.
@@ -181,11 +181,11 @@ class IncidentRunner:
         with contextlib.suppress(TimeoutError):
             await eventually(sleeps, within_s=_PATIENCE_S, every_s=1.0)
 
-    async def _remedies(self, incidents: list[Incident], verdict: RunResult, after_s: float = 0.0) -> None:
+    async def _remedies(self, incidents: list[Incident], result: RunResult, after_s: float = 0.0) -> None:
         """Runs the remedy commands and waits for the jobs. Their delay bounds apply from `after_s` seconds later."""
         experiment = self._experiment
         for each in incidents:
-            await self._remedy(each, verdict)
+            await self._remedy(each, result)
         if experiment.plan.wakes and not experiment.plan.commands_wake:
             await asyncio.sleep(_SLEPT_THROUGH_S)
             for member in experiment.served():
@@ -198,14 +198,14 @@ class IncidentRunner:
 
     async def _all_arrived(self, seconds: float = _PATIENCE_S) -> None:
         """Waits until all expected jobs with a finite delay bound have arrived."""
-        arrivals = self._experiment.answers.arrivals
+        arrivals = self._experiment.responder.arrivals
         await self._until(lambda: all(each.bound_s == math.inf for each in self._journal.unmet(arrivals)), seconds)
 
     async def _is_settled(self) -> bool:
         names = [each.name for each in self._incidents]
         return all([(await each.rows(_RUNNING, names)) == [(0,)] for each in self._experiment.served()])
 
-    async def _remedy(self, incident: Incident, verdict: RunResult) -> None:
+    async def _remedy(self, incident: Incident, result: RunResult) -> None:
         experiment = self._experiment
         for pause in self._journal.pauses:
             if pause.destination == incident.name:
@@ -219,9 +219,9 @@ class IncidentRunner:
                     if await experiment.operators.command(member, *arguments, wakes=False):
                         break
                 else:
-                    verdict.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
+                    result.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
-    async def judge_all_clear(self, verdict: RunResult) -> None:
+    async def judge_all_clear(self, result: RunResult) -> None:
         """Checks that after recovery, dead letters have a finding, and nothing else does except expired jobs."""
         began_s, bound_s = time.monotonic(), self._experiment.members[0].canaries.bound_s
         wrong: dict[tuple[str, str, str], bool] = {}
@@ -232,8 +232,8 @@ class IncidentRunner:
             return not wrong or self._journal.running_s(began_s, time.monotonic()) > bound_s
 
         await eventually(is_decided, within_s=None, every_s=1.0)
-        verdict.unexplained += len(wrong)
-        verdict.faults += [
+        result.unexplained += len(wrong)
+        result.faults += [
             f"after the repair, {name or 'the database'} {'has' if has else 'lacks'} the finding {code} for {subject}"
             for (name, code, subject), has in wrong.items()
         ]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 #: The destination and the endpoint that never fail.
 STEADY, STEADY_ENDPOINT = "steady", "endpoint-steady"
-#: Special value of `Incident.answer`: the receiver does not respond within the deadline.
+#: Special value of `Incident.status`: the receiver does not respond within the deadline.
 HANGS = 0
 #: The topic whose jobs fail in the incident `bad_topic`.
 BAD = "bad_topic.bad"
@@ -20,14 +20,14 @@ class Incident:
 
     An incident that affects jobs and has no remedy must recover automatically.
 
-    During the incident, the receiver responds with the status `answer`. `one_database` limits that response to the jobs
+    During the incident, the receiver responds with `status`. `one_database` limits that response to the jobs
     of a single database, `bad_topic` to the jobs of that topic, and `per_s` to requests above that rate.
     """
 
     name: str
     codes: tuple[str, ...]
     remedy: tuple[tuple[str, ...], ...] = ()
-    answer: int | None = None
+    status: int | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     one_database: bool = False
     bad_topic: str | None = None
@@ -58,13 +58,13 @@ class Incident:
 INCIDENTS = {
     each.name: each
     for each in (
-        Incident("down", _FAILING, answer=503, has_timed_tries=True),
+        Incident("down", _FAILING, status=503, has_timed_tries=True),
         Incident("held", _FAILING, _RETRY, 429, {"Retry-After": "3600"}),
-        Incident("refusing", _FAILING, answer=401, has_timed_tries=True),
-        Incident("hanging", _FAILING, answer=HANGS),
-        Incident("partial", _FAILING, answer=500, one_database=True),
+        Incident("refusing", _FAILING, status=401, has_timed_tries=True),
+        Incident("hanging", _FAILING, status=HANGS),
+        Incident("partial", _FAILING, status=500, one_database=True),
         # The first burst exceeds the receiver's capacity per second, and the second burst opens the circuit breaker.
-        Incident("small_receiver", (), answer=429, per_s=20, burst=("small_receiver",) * 30),
+        Incident("small_receiver", (), status=429, per_s=20, burst=("small_receiver",) * 30),
         # Only a successful retry shows that a topic works again, which can take an hour with a large `retry_base_s`.
         # The healthy job is not last in its burst, because a probe sends the newest job and would find it without
         # sifting.

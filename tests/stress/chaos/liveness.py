@@ -119,25 +119,25 @@ class Journal:
         return [each for each in waiting if not any(excuse.concerns(each) for excuse in lasting)]
 
 
-def check(journal: Journal, arrivals: Sequence[ReceivedRequest], ended_s: float, verdict: RunResult) -> None:
-    """Adds late jobs, commands that had no effect, and delays without a finding to `verdict`."""
+def check(journal: Journal, arrivals: Sequence[ReceivedRequest], ended_s: float, result: RunResult) -> None:
+    """Adds late jobs, commands that had no effect, and delays without a finding to `result`."""
     arrived_s = _arrival_times(arrivals)
     expected = [
         each._replace(bound_s=_bound_of_spared_s(each, arrived_s(each), journal, arrivals)) if each.is_spared else each
         for each in journal.expected
     ]
     for each in expected:
-        _progress(each, min(arrived_s(each), ended_s), journal, verdict)
+        _progress(each, min(arrived_s(each), ended_s), journal, result)
     for each in journal.unmet(arrivals):
-        verdict.ineffective += 1
-        verdict.faults.append(f"{_job(each)} never arrived{_after(each, journal)}")
+        result.ineffective += 1
+        result.faults.append(f"{_job(each)} never arrived{_after(each, journal)}")
     for inspection in journal.inspections:
         waiting = [each for each in expected if arrived_s(each) > inspection.ended_s]
         tried = {(each.database, each.destination) for each in arrivals if each.status != 204}
-        _truth(inspection, waiting, tried, journal, verdict)
-    for sentence in _of_pauses(journal, arrivals):
-        verdict.ineffective += 1
-        verdict.faults.append(sentence)
+        _truth(inspection, waiting, tried, journal, result)
+    for message in _of_pauses(journal, arrivals):
+        result.ineffective += 1
+        result.faults.append(message)
 
 
 def check_reloads(
@@ -145,15 +145,15 @@ def check_reloads(
     arrivals: Sequence[ReceivedRequest],
     bound_s: float,
     freezes: Sequence[tuple[str, float, float]],
-    verdict: RunResult,
+    result: RunResult,
 ) -> None:
     """Counts a request as late if its URL had been replaced in the config file more than `bound_s` earlier."""
     for each in arrivals:
         if each.destination == STEADY and (written_s := journal.reloads.get(each.revision + 1)):
             unable = [Exemption(*times) for name, *times in (*freezes, *journal.refusals) if name == each.replica]
             if (old_s := journal.running_s(written_s, each.began_s, unable)) > bound_s:
-                verdict.late += 1
-                verdict.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
+                result.late += 1
+                result.delays.append(f"{each.replica} used a URL {old_s:.1f} s after it was replaced in the file")
 
 
 def _arrival_times(arrivals: Sequence[ReceivedRequest]) -> Callable[[ExpectedJob], float]:
@@ -183,14 +183,14 @@ def _bound_of_spared_s(
     return max(job.bound_s, _BEHIND_BAD_S) + _FOR_EACH_UNTRIED_S * len(untried)
 
 
-def _progress(each: ExpectedJob, until_s: float, journal: Journal, verdict: RunResult) -> None:
+def _progress(each: ExpectedJob, until_s: float, journal: Journal, result: RunResult) -> None:
     waited_s = journal.running_s(each.since_s, until_s, (e for e in journal.excuses if e.concerns(each)))
-    verdict.awaited += 1
-    verdict.percent_of_bound = max(verdict.percent_of_bound, round(100 * waited_s / each.bound_s))
+    result.awaited += 1
+    result.percent_of_bound = max(result.percent_of_bound, round(100 * waited_s / each.bound_s))
     if waited_s > each.bound_s:
-        verdict.late += 1
+        result.late += 1
         after = _after(each, journal)
-        verdict.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {each.bound_s:.1f} s")
+        result.delays.append(f"{_job(each)} waited {waited_s:.1f} s{after}, and its bound is {each.bound_s:.1f} s")
 
 
 def _truth(
@@ -198,7 +198,7 @@ def _truth(
     waiting: Sequence[ExpectedJob],
     tried: set[tuple[str, str]],
     journal: Journal,
-    verdict: RunResult,
+    result: RunResult,
 ) -> None:
     """Checks that a finding explains each overdue job. `tried` lists the (database, destination) pairs that failed."""
     at_s = inspection.began_s
@@ -214,12 +214,12 @@ def _truth(
         codes = [code for each in standing for code in INCIDENTS[each.incident].codes] or _OF_ANY
         found = inspection.findings.get(database, set())
         if any(code in codes and subject in {destination, database, "routing", "endpoints"} for code, subject in found):
-            verdict.explained += len(jobs)
+            result.explained += len(jobs)
         elif (database, destination) not in tried or "jobs_failing" not in codes or not _is_a_retry(jobs):
-            verdict.unexplained += len(jobs)
-            sentence = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
+            result.unexplained += len(jobs)
+            message = f"{_job(first)} and {len(jobs) - 1} more had waited {waited_s:.1f} s, with only the findings"
             # Without an incident, the jobs only count as late, because a slow machine can cause that.
-            (verdict.faults if standing else verdict.delays).append(f"{sentence} {sorted(found)}")
+            (result.faults if standing else result.delays).append(f"{message} {sorted(found)}")
 
 
 def _is_a_retry(jobs: Sequence[tuple[ExpectedJob, float]]) -> bool:

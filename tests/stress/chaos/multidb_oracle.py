@@ -49,16 +49,16 @@ async def read(connection: AsyncConnection) -> Record:
 
 
 def check(
-    records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest], pages: Sequence[Page], verdict: RunResult
+    records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest], pages: Sequence[Page], result: RunResult
 ) -> None:
-    """Adds cross-database violations to `verdict`. `records` is keyed by database name."""
-    verdict.pages = sum(bool(page.marks) for page in pages)
-    for figure, sentence in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
-        setattr(verdict, figure, getattr(verdict, figure) + 1)
-        verdict.faults.append(sentence)
+    """Adds cross-database violations to `result`. `records` is keyed by database name."""
+    result.pages = sum(bool(page.marks) for page in pages)
+    for figure, message in (*_of_requests(records, arrivals), *_of_outcomes(records), *_of_pages(pages)):
+        setattr(result, figure, getattr(result, figure) + 1)
+        result.faults.append(message)
 
 
-def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict: RunResult) -> None:
+def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, result: RunResult) -> None:
     """Checks that no replica exceeded `max_in_flight` at a configured destination, summed over all databases."""
     still_open: dict[tuple[str, str], list[ReceivedRequest]] = defaultdict(list)
     most: dict[tuple[str, str], int] = defaultdict(int)
@@ -67,8 +67,8 @@ def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict
         still_open[slots] = [each for each in still_open[slots] if each.was_open_at(noticed_s)]
         still_open[slots].append(later)
         most[slots] = max(most[slots], len(still_open[slots]))
-    verdict.most_in_flight = max(most.values(), default=0)
-    verdict.faults += [
+    result.most_in_flight = max(most.values(), default=0)
+    result.faults += [
         f"{replica} had {number} requests open at {destination}, whose max_in_flight is {max_in_flight}"
         for (replica, destination), number in most.items()
         if number > max_in_flight
@@ -77,12 +77,12 @@ def check_slots(arrivals: Sequence[ReceivedRequest], max_in_flight: int, verdict
 
 def check_page_coverage(served: Sequence[str], pages: Sequence[Page], kinds: Sequence[str] = PAGE_KINDS) -> list[str]:
     """Returns an error message for each database and kind of page where the database's own tag never appeared."""
-    sentences = []
+    messages = []
     for name, kind in product(served, kinds):
         asked = [page for page in pages if (page.database, page.kind) == (name, kind)]
         if not any(name in page.marks for page in asked):
-            sentences.append(f"the {kind} shows nothing of {name}, and answers {sorted({p.status for p in asked})}")
-    return sentences
+            messages.append(f"the {kind} shows nothing of {name}, and returns {sorted({p.status for p in asked})}")
+    return messages
 
 
 def _of_requests(records: Mapping[str, Record], arrivals: Sequence[ReceivedRequest]) -> Iterator[tuple[str, str]]:

@@ -155,7 +155,7 @@ class RunResult:
             happened["no timer fired: the run does not test them"] = self.timers_fired
         for each in RULE_REASONS if "rules" in features else ():
             happened[f"no job was {each}: the run does not test that rule"] = getattr(self, each)
-        return [sentence for sentence, times in happened.items() if not times]
+        return [message for message, times in happened.items() if not times]
 
 
 async def in_flight(connection: AsyncConnection, blows: Sequence[FaultWindow]) -> list[int]:
@@ -167,48 +167,48 @@ async def in_flight(connection: AsyncConnection, blows: Sequence[FaultWindow]) -
 
 
 async def check(
-    connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze] = ()
+    connection: AsyncConnection, arrivals: list[ReceivedRequest], result: RunResult, freezes: Sequence[Freeze] = ()
 ) -> None:
-    """Checks one database for lost, duplicated, altered, reordered and overlapping jobs, and updates `verdict`."""
+    """Checks one database for lost, duplicated, altered, reordered and overlapping jobs, and updates `result`."""
     # A run ends before autovacuum analyzes the tables. Without statistics, the `OVERTAKEN` query takes minutes.
     await connection.execute("ANALYZE outbox.job, chaos.history")
     rows = await (await connection.execute(_JOBS)).fetchall()
     jobs = {row[0]: row for row in rows}
-    _check_final_states(rows, arrivals, verdict, freezes)
+    _check_final_states(rows, arrivals, result, freezes)
     given_up = set(await (await connection.execute(_GIVEN_UP)).fetchall())
-    _check_duplicates(arrivals, given_up, verdict)
+    _check_duplicates(arrivals, given_up, result)
     for id_, destination, entity_key in await (await connection.execute(_VANISHED)).fetchall():
-        verdict.jobs += 1
-        verdict.lost += 1
-        verdict.faults.append(f"job {id_} of {destination}/{entity_key} was committed, and is gone")
-    _same_bytes(jobs, arrivals, verdict)
-    _check_order(arrivals, verdict, freezes, set(await (await connection.execute(_ABANDONED)).fetchall()))
-    _check_lane_overlaps(arrivals, verdict, freezes)
+        result.jobs += 1
+        result.lost += 1
+        result.faults.append(f"job {id_} of {destination}/{entity_key} was committed, and is gone")
+    _same_bytes(jobs, arrivals, result)
+    _check_order(arrivals, result, freezes, set(await (await connection.execute(_ABANDONED)).fetchall()))
+    _check_lane_overlaps(arrivals, result, freezes)
     overtaken = await (await connection.execute(OVERTAKEN)).fetchall()
-    verdict.overtaken_claims = len(overtaken)
-    _conclude(verdict, overtaken)
+    result.overtaken_claims = len(overtaken)
+    _conclude(result, overtaken)
 
 
-async def check_events(connection: AsyncConnection, verdict: RunResult) -> None:
+async def check_events(connection: AsyncConnection, result: RunResult) -> None:
     """Checks that the relay wrote exactly one event for each state change that it must report."""
-    [[verdict.events]] = await (await connection.execute(_EVENTS)).fetchall()
+    [[result.events]] = await (await connection.execute(_EVENTS)).fetchall()
     differences = await connection.execute((Path(__file__).parent / "events.sql").read_bytes())
     for topic, destination, job_ids, missing in await differences.fetchall():
-        verdict.events_missing += missing
-        verdict.events_extra += not missing
+        result.events_missing += missing
+        result.events_extra += not missing
         what = "is missing" if missing else "reports no change"
-        verdict.faults.append(f"the event {topic} about {destination} and the jobs {job_ids} {what}")
+        result.faults.append(f"the event {topic} about {destination} and the jobs {job_ids} {what}")
 
 
-async def check_rules(connection: AsyncConnection, arrivals: list[ReceivedRequest], verdict: RunResult) -> None:
+async def check_rules(connection: AsyncConnection, arrivals: list[ReceivedRequest], result: RunResult) -> None:
     """Checks for jobs that a discard rule wrongly discarded, and for jobs that were sent despite a rule."""
-    unsent = [sentence for _, sentence in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
+    unsent = [message for _, message in await rules.wrongly_unsent(connection, [rules.NAME], rules.MAX_AGE_S)]
     unsent += [
         f"job {id_} is a last state, and was skipped" for id_ in await rules.find_skipped_last_states(connection)
     ]
     sent = await rules.find_unsendable(connection) & {arrival.sequence for arrival in arrivals}
-    verdict.wrongly_unsent, verdict.wrongly_sent = len(unsent), len(sent)
-    verdict.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
+    result.wrongly_unsent, result.wrongly_sent = len(unsent), len(sent)
+    result.faults += [*unsent, *(f"job {id_} was sent, though filtered or expired" for id_ in sorted(sent))]
 
 
 def overlapping_work(requests: Sequence[oracle.Request]) -> list[tuple[oracle.Request, oracle.Request]]:
@@ -224,35 +224,35 @@ def overlapping_work(requests: Sequence[oracle.Request]) -> list[tuple[oracle.Re
 
 
 def _check_final_states(
-    rows: list[Row], arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze]
+    rows: list[Row], arrivals: list[ReceivedRequest], result: RunResult, freezes: Sequence[Freeze]
 ) -> None:
     standing = {(row[1], row[2]) for row in rows if row[3] == "dead" and row[4]}
-    verdict.jobs += len(rows)
-    verdict.attempts += len(arrivals)
+    result.jobs += len(rows)
+    result.attempts += len(arrivals)
     for id_, destination, entity_key, status, *_, discard_reason in rows:
         if status == "done":
-            verdict.delivered += 1
+            result.delivered += 1
         elif status == "dead":
-            verdict.dead += 1
+            result.dead += 1
         elif status == "discarded" and discard_reason in RULE_REASONS:
-            setattr(verdict, discard_reason, getattr(verdict, discard_reason) + 1)
+            setattr(result, discard_reason, getattr(result, discard_reason) + 1)
         elif status in {"pending", "blocked"} and (destination, entity_key) in standing:
-            verdict.behind_dead += 1
-        elif status in _UNFINISHED and verdict.left:
-            verdict.left_behind += 1
+            result.behind_dead += 1
+        elif status in _UNFINISHED and result.left:
+            result.left_behind += 1
         # An event may have been written just before the replicas stopped.
         elif destination != "events" and discard_reason not in _OF_TENANTS:
-            verdict.lost += 1
-            verdict.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
+            result.lost += 1
+            result.faults.append(f"job {id_} of {destination}/{entity_key} ended as {status}")
     # A replica that is frozen until a late response arrives treats it as on time, because its timeout could not fire.
     taken = {a.sequence for a in arrivals if a.status == LATE_STATUS and _is_frozen(freezes, a.replica, a.ended_s)}
     done = {row[0] for row in rows if row[3] == "done"}
     for id_ in oracle.lost(map(_request, arrivals), done - taken):
-        verdict.lost += 1
-        verdict.faults.append(f"job {id_} is done, and the receiver never accepted it")
+        result.lost += 1
+        result.faults.append(f"job {id_} is done, and the receiver never accepted it")
 
 
-def _check_duplicates(arrivals: list[ReceivedRequest], given_up: set[Row], verdict: RunResult) -> None:
+def _check_duplicates(arrivals: list[ReceivedRequest], given_up: set[Row], result: RunResult) -> None:
     """Counts the requests that repeat a job after a timely success response. Retries of a duplicate are not counted."""
     by_job: dict[int, list[ReceivedRequest]] = defaultdict(list)
     for arrival in arrivals:
@@ -260,44 +260,44 @@ def _check_duplicates(arrivals: list[ReceivedRequest], given_up: set[Row], verdi
     for again in oracle.duplicates(map(_request, arrivals)):
         requests = by_job[again.job]
         before = requests[requests.index(again.source) - 1]
-        was_answered = before.status == 204 and again.began_s > (before.ended_s or math.inf)
-        if was_answered and (again.job, before.attempt) not in given_up:
-            verdict.duplicates += 1
-            if verdict.repeatable is not None and again.job not in verdict.repeatable:
-                verdict.faults.append(f"job {again.job} arrived again, and was in flight at no kill")
+        was_acknowledged = before.status == 204 and again.began_s > (before.ended_s or math.inf)
+        if was_acknowledged and (again.job, before.attempt) not in given_up:
+            result.duplicates += 1
+            if result.repeatable is not None and again.job not in result.repeatable:
+                result.faults.append(f"job {again.job} arrived again, and was in flight at no kill")
 
 
-def _same_bytes(jobs: dict[int, Row], arrivals: list[ReceivedRequest], verdict: RunResult) -> None:
+def _same_bytes(jobs: dict[int, Row], arrivals: list[ReceivedRequest], result: RunResult) -> None:
     for arrival in arrivals:
         row = jobs.get(arrival.sequence)
         if row is None or (row[5], row[6]) != (arrival.key, arrival.body):
-            verdict.altered += 1
-            verdict.faults.append(f"job {arrival.sequence} was never committed, or not with this key and body")
+            result.altered += 1
+            result.faults.append(f"job {arrival.sequence} was never committed, or not with this key and body")
 
 
 def _check_order(
-    arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze], abandoned: Collection[Row] = ()
+    arrivals: list[ReceivedRequest], result: RunResult, freezes: Sequence[Freeze], abandoned: Collection[Row] = ()
 ) -> None:
     requests = [_request(each) for each in arrivals if not each.redrive]
     # A replica that is frozen between its last lease check and the send delivers late. This cannot be prevented.
     late = {each for each in oracle.inversions(requests) if _was_just_thawed(freezes, each.source)}
-    verdict.late_sends += len(late)
+    result.late_sends += len(late)
     prompt = [each for each in requests if each not in late]
     for each in oracle.inversions(prompt):
         if each.source.entity_key.startswith("loose") or each.source.destination == "events":
-            verdict.loose_late += 1
+            result.loose_late += 1
         else:
-            verdict.inversions += 1
-            verdict.faults.append(f"job {each.job} of {each.lane} arrived after a later one")
+            result.inversions += 1
+            result.faults.append(f"job {each.job} of {each.lane} arrived after a later one")
     for earlier, later in overlapping_work(prompt):
         # A job can die or expire while the receiver is stalled. The receiver then reads that job's requests together
         # with the next job's.
         if (earlier.job, earlier.source.attempt) not in abandoned:
-            verdict.overlaps += 1
-            verdict.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
+            result.overlaps += 1
+            result.faults.append(f"jobs {earlier.job} and {later.job} of {later.lane} overlapped")
 
 
-def _check_lane_overlaps(arrivals: list[ReceivedRequest], verdict: RunResult, freezes: Sequence[Freeze]) -> None:
+def _check_lane_overlaps(arrivals: list[ReceivedRequest], result: RunResult, freezes: Sequence[Freeze]) -> None:
     """Counts requests that began while a live replica was waiting for the response to another job in the same lane.
 
     A killed replica has no open requests, because the kernel closes its connections. A frozen replica does not count as
@@ -310,8 +310,8 @@ def _check_lane_overlaps(arrivals: list[ReceivedRequest], verdict: RunResult, fr
     ]
     for earlier, later in oracle.overlaps(awaited):
         if not _is_frozen(freezes, earlier.source.replica, later.began_s):
-            verdict.lane_overlaps += 1
-            verdict.faults.append(
+            result.lane_overlaps += 1
+            result.faults.append(
                 f"job {later.job} of {later.lane} began at {later.source.replica} while {earlier.source.replica} had "
                 f"attempt {earlier.source.attempt} of job {earlier.job} open"
             )
@@ -338,14 +338,14 @@ def _was_just_thawed(freezes: Sequence[Freeze], arrival: ReceivedRequest) -> boo
     return any(e.replica == arrival.replica and 0 <= arrival.began_s - e.ended_s <= _NOTICE_S for e in freezes)
 
 
-def _conclude(verdict: RunResult, overtaken: list[Row]) -> None:
+def _conclude(result: RunResult, overtaken: list[Row]) -> None:
     for job_id, destination, entity_key, lower_id, at in overtaken:
         lane = f"{destination}/{entity_key}"
-        verdict.faults.append(f"the claim of {job_id} of {lane} at {at} could see {lower_id} unfinished")
-    if verdict.doubled:
-        verdict.faults.append(f"two jobs of a lane ran at once, {verdict.doubled} times in {verdict.samples} samples")
-    if verdict.healed:
-        verdict.faults.append(f"{verdict.healed} lanes had to be healed")
-    if verdict.duplicates > verdict.in_flight_at_kills:
-        in_flight = verdict.in_flight_at_kills
-        verdict.faults.append(f"{verdict.duplicates} duplicates, but {in_flight} in flight at the kills")
+        result.faults.append(f"the claim of {job_id} of {lane} at {at} could see {lower_id} unfinished")
+    if result.doubled:
+        result.faults.append(f"two jobs of a lane ran at once, {result.doubled} times in {result.samples} samples")
+    if result.healed:
+        result.faults.append(f"{result.healed} lanes had to be healed")
+    if result.duplicates > result.in_flight_at_kills:
+        in_flight = result.in_flight_at_kills
+        result.faults.append(f"{result.duplicates} duplicates, but {in_flight} in flight at the kills")

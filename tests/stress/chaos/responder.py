@@ -87,7 +87,7 @@ class Responder:
         self._slow_s = slow_s
         at_once = random.Random(f"{seed} capacity").random() < 0.5
         self._capacities = {name: Capacity(it.per_s, at_once=at_once) for name, it in INCIDENTS.items() if it.per_s}
-        self._answering: set[asyncio.Task[None]] = set()
+        self._response_tasks: set[asyncio.Task[None]] = set()
         self._seen: Counter[tuple[str, int]] = Counter()
         # The requests in progress, by destination.
         self._handled: dict[str, dict[int, tuple[Arrival, ReceivedRequest]]] = defaultdict(dict)
@@ -107,12 +107,12 @@ class Responder:
             status, delay_s = self._during(incident, request.headers.get("Relay-Topic", ""))
         else:
             status, delay_s = self._rule(arrival, self._seen[job])
-        answering = asyncio.create_task(self._accept(arrival, status, delay_s))
-        self._answering.add(answering)
-        answering.add_done_callback(self._answering.discard)
+        response_task = asyncio.create_task(self._accept(arrival, status, delay_s))
+        self._response_tasks.add(response_task)
+        response_task.add_done_callback(self._response_tasks.discard)
         try:
             # Like a real receiver, keep processing the request after the sender has disconnected.
-            await asyncio.shield(answering)
+            await asyncio.shield(response_task)
         finally:
             del handled[id(request)]
             arrival.closed_s = arrival.closed_s or time.monotonic()
@@ -123,10 +123,10 @@ class Responder:
     def _during(self, incident: Incident, topic: str) -> tuple[int, float]:
         """Returns the status and the delay of a response during an incident."""
         if capacity := self._capacities.get(incident.name):
-            return (204, capacity.answer_s) if capacity.takes(time.monotonic()) else (incident.answer, 0.0)
+            return (204, capacity.latency_s) if capacity.takes(time.monotonic()) else (incident.status, 0.0)
         if incident.spares(topic):
             return 204, 0.0
-        return (LATE_STATUS, self._hang_s) if incident.answer == HANGS else (incident.answer, 0.0)
+        return (LATE_STATUS, self._hang_s) if incident.status == HANGS else (incident.status, 0.0)
 
     def _read(self, request: Arrival) -> ReceivedRequest:
         destination, _, rest = request.path.removeprefix("/").partition("/")

@@ -30,41 +30,41 @@ _NEVER_LOGGED = {"a traceback": "Traceback (most", "a secret": SECRET.removepref
 async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
     """Runs all phases, with `seconds` of random faults, and returns the result."""
     plan, fleet = experiment.plan, experiment.fleet
-    verdict, standing = oracle.RunResult(plan.seed), IncidentRunner(experiment)
+    result, standing = oracle.RunResult(plan.seed), IncidentRunner(experiment)
     faults = MultiDbFaultInjector(experiment, experiment.listing) if experiment.listing else FaultInjector(experiment)
     logged = experiment.installation.logged
     await eventually(lambda: len(logged("replica_started")) >= len(fleet.names), "the replicas", within_s=_START_S)
     breaking = asyncio.create_task(standing.begin(seconds))
     for member in experiment.members:
         member.start()
-    async with _visited(experiment, verdict) as pages:
+    async with _visited(experiment, result) as pages:
         await faults.run(seconds)
         await breaking
-        await standing.stand(verdict)
+        await standing.stand(result)
         await asyncio.gather(*(member.stop() for member in experiment.members))
-    experiment.answers.calm = True
-    await standing.repair(verdict)
+    experiment.responder.calm = True
+    await standing.repair(result)
     # Half of the runs redrive the dead letters first. The others end with lanes that dead letters still block.
     redrives = random.Random(f"{plan.seed}-drain").random() < 0.5
-    await asyncio.gather(*(_drain(each, experiment, verdict, redrives=redrives) for each in experiment.served()))
-    await standing.judge_all_clear(verdict)
+    await asyncio.gather(*(_drain(each, experiment, result, redrives=redrives) for each in experiment.served()))
+    await standing.judge_all_clear(result)
     if not isinstance(fleet, CronFleet):
         ended = [*faults.ended, *(name for name in fleet.names if not fleet.alive(name))]
-        verdict.faults += [f"{name} ended by itself" for name in ended]
+        result.faults += [f"{name} ended by itself" for name in ended]
     elif not await fleet.ends_idle():
-        verdict.faults.append("no run has ended by itself, although nothing was left to send")
+        result.faults.append("no run has ended by itself, although nothing was left to send")
     # Stop the replicas first, because they could deliver a new event while the oracles are reading.
     await fleet.stop()
-    await _judge(experiment, pages, verdict)
-    verdict.kills, verdict.crashes, verdict.forgotten_claims = faults.kills, faults.crashes, faults.forgotten_claims
+    await _judge(experiment, pages, result)
+    result.kills, result.crashes, result.forgotten_claims = faults.kills, faults.crashes, faults.forgotten_claims
     if faults.forgotten_claims:
-        verdict.faults.append(f"crashes of the database forgot {faults.forgotten_claims} claims")
+        result.faults.append(f"crashes of the database forgot {faults.forgotten_claims} claims")
     _tell(experiment, faults)
-    return verdict
+    return result
 
 
 @contextlib.asynccontextmanager
-async def _visited(experiment: Experiment, verdict: oracle.RunResult) -> AsyncIterator[list[multidb_oracle.Page]]:
+async def _visited(experiment: Experiment, result: oracle.RunResult) -> AsyncIterator[list[multidb_oracle.Page]]:
     """In a multi-database run, reads pages in the background and checks each database's pages again at the end.
 
     Does nothing with `relay run --until-idle`, which serves no pages.
@@ -84,51 +84,56 @@ async def _visited(experiment: Experiment, verdict: oracle.RunResult) -> AsyncIt
     before = len(visitor.pages)
     await visitor.see_all()
     busy = [each.name for each in experiment.served() if not each.quiet]
-    verdict.faults += multidb_oracle.check_page_coverage(busy, visitor.pages[before:], visitor.kinds)
+    result.faults += multidb_oracle.check_page_coverage(busy, visitor.pages[before:], visitor.kinds)
 
 
-async def _drain(member: AppDatabase, experiment: Experiment, verdict: oracle.RunResult, *, redrives: bool) -> None:
+async def _drain(member: AppDatabase, experiment: Experiment, result: oracle.RunResult, *, redrives: bool) -> None:
     if experiment.plan.has("endpoints"):
         await member.customers.resume_all()
         member.wake()
     if not await wait_until_drained(member.dsn, redrives=redrives, wake=member.wake):
         where = f"some jobs of {member.dbname}"
-        verdict.faults.append(f"{where} were neither final nor blocked by a dead job 90 s after the repair")
+        result.faults.append(f"{where} were neither final nor blocked by a dead job 90 s after the repair")
 
 
-async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], verdict: oracle.RunResult) -> None:
-    plan, fleet, journal, arrivals = experiment.plan, experiment.fleet, experiment.journal, experiment.answers.arrivals
+async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], result: oracle.RunResult) -> None:
+    plan, fleet, journal, arrivals = (
+        experiment.plan,
+        experiment.fleet,
+        experiment.journal,
+        experiment.responder.arrivals,
+    )
     ended_s = time.monotonic()
     _accept_what_stalls_let_through(experiment)
-    records = {each.name: await _judge_database(each, experiment, verdict) for each in experiment.members}
-    multidb_oracle.check(records, arrivals, pages, verdict)
-    multidb_oracle.check_slots(arrivals, plan.max_in_flight, verdict)
-    liveness.check(journal, arrivals, ended_s, verdict)
-    liveness.check_reloads(journal, arrivals, plan.reload_s, fleet.freezes, verdict)
-    verdict.stalled_s = round(sum(until_s - since_s for since_s, until_s in journal.stalls))
+    records = {each.name: await _judge_database(each, experiment, result) for each in experiment.members}
+    multidb_oracle.check(records, arrivals, pages, result)
+    multidb_oracle.check_slots(arrivals, plan.max_in_flight, result)
+    liveness.check(journal, arrivals, ended_s, result)
+    liveness.check_reloads(journal, arrivals, plan.reload_s, fleet.freezes, result)
+    result.stalled_s = round(sum(until_s - since_s for since_s, until_s in journal.stalls))
     logged, log = experiment.installation.logged, experiment.installation.log
-    verdict.healed = len(logged("lane_healed"))
-    verdict.faults += [*verdict.untested(plan.features), *(experiment.listing.overdue if experiment.listing else ())]
-    verdict.faults += [f"a log has {what}" for what, text in _NEVER_LOGGED.items() if text in log]
-    if not (verdict.explained or verdict.unexplained):
+    result.healed = len(logged("lane_healed"))
+    result.faults += [*result.untested(plan.features), *(experiment.listing.overdue if experiment.listing else ())]
+    result.faults += [f"a log has {what}" for what, text in _NEVER_LOGGED.items() if text in log]
+    if not (result.explained or result.unexplained):
         print("no job has waited beyond its bound, so the run has asked for no finding about one")
-    verdict.faults += [f"the replicas logged {bug} {len(logged(bug))} times" for bug in _BUGS if logged(bug)]
+    result.faults += [f"the replicas logged {bug} {len(logged(bug))} times" for bug in _BUGS if logged(bug)]
 
 
 def _accept_what_stalls_let_through(experiment: Experiment) -> None:
     """Treats late responses during machine stalls as successes, because the replica may read them before timing out."""
-    for each in experiment.answers.arrivals:
+    for each in experiment.responder.arrivals:
         was_awaited = each.status == LATE_STATUS and (each.closed_s or 0.0) >= (each.ended_s or 0.0)
         if was_awaited and experiment.journal.running_s(each.began_s, each.ended_s or 0.0) < DEADLINE_S + 0.5:
             each.status = 204
 
 
 async def _judge_database(
-    member: AppDatabase, experiment: Experiment, verdict: oracle.RunResult
+    member: AppDatabase, experiment: Experiment, result: oracle.RunResult
 ) -> multidb_oracle.Record:
-    """Adds one database's oracle results to `verdict`. Returns the data for the cross-database checks."""
-    arrivals = [each for each in experiment.answers.arrivals if each.database == member.name]
-    part = oracle.RunResult(verdict.seed, left=member.left, samples=member.sampler.samples)
+    """Adds one database's oracle results to `result`. Returns the data for the cross-database checks."""
+    arrivals = [each for each in experiment.responder.arrivals if each.database == member.name]
+    part = oracle.RunResult(result.seed, left=member.left, samples=member.sampler.samples)
     part.doubled = member.sampler.doubled
     async with await AsyncConnection.connect(member.dsn, autocommit=True) as connection:
         in_flight = await oracle.in_flight(connection, member.blows)
@@ -141,7 +146,7 @@ async def _judge_database(
         for id_ in await captures.find_mismatched_rows(connection) if experiment.plan.has("captures") else ():
             part.lost += 1
             part.faults.append(f"the jobs of the captured row {id_} are not its versions")
-        verdict.add(member.name, part)
+        result.add(member.name, part)
         await _excuse_leases(connection, member, experiment)
         return await multidb_oracle.read(connection)
 
@@ -165,7 +170,7 @@ def _tell(experiment: Experiment, faults: FaultInjector) -> None:
     print("operators:", ", ".join(f"{verb} {times}" for verb, times in sorted(experiment.operators.done.items())))
     print(f"replicas: lost leases {len(logged('lease_lost'))}, reclaimed {len(logged('job_reclaimed'))}")
     for name in (each.name for each in experiment.plan.broken if each.burst):
-        statuses = [each.status for each in experiment.answers.arrivals if each.destination == name]
+        statuses = [each.status for each in experiment.responder.arrivals if each.destination == name]
         print(f"{name}: {statuses.count(204)} of {len(statuses)} requests accepted")
     if isinstance(fleet, CronFleet):
         print("runs:", ", ".join(f"{why} {fleet.endings(why)}" for why in ("idle", "time_limit", "signal")))

@@ -88,12 +88,12 @@ def _destinations(plan: Plan, *, routed: bool) -> Groups:
     retry = {"max_attempts": 1000, "base_s": base_s, "factor": 4, "cap_s": 5 * base_s, "early": True}
     for each in plan.broken:
         if each.has_jobs and (routed or each.name != "unrouted"):
-            found[each.name] = {"retry": retry} if each.answer is not None else {}
+            found[each.name] = {"retry": retry} if each.status is not None else {}
         if each.bad_topic:
             found[each.name] |= {"topics": [each.name, each.bad_topic]}
         if each.per_s:
             # A throttled job must be delivered without an operator command, so it is retried within half a second.
             found[each.name] = {"retry": {"max_attempts": retry["max_attempts"], "base_s": 0.05, "cap_s": 0.5}}
     if "fatal" in found:
-        found["fatal"] = {"permanent_statuses": [INCIDENTS["fatal"].answer]}
+        found["fatal"] = {"permanent_statuses": [INCIDENTS["fatal"].status]}
     return found

@@ -92,15 +92,15 @@ async def read(connection: AsyncConnection) -> Record:
     )
 
 
-def check(record: Record, arrivals: Sequence[ReceivedRequest], verdict: RunResult) -> None:
-    """Adds lost, leaked and stale endpoint deliveries to `verdict`."""
+def check(record: Record, arrivals: Sequence[ReceivedRequest], result: RunResult) -> None:
+    """Adds lost, leaked and stale endpoint deliveries to `result`."""
     theirs = [each for each in arrivals if each.is_endpoint]
-    verdict.endpoint_changes = record.changes
-    verdict.endpoint_deliveries = len({each.sequence for each in theirs if each.status == 204})
-    verdict.endpoint_deleted = sum(each.discard_reason == "endpoint deleted" for each in record.copies)
-    for figure, sentence in (*_of_requests(record, theirs), *_of_copies(record)):
-        setattr(verdict, figure, getattr(verdict, figure) + 1)
-        verdict.faults.append(sentence)
+    result.endpoint_changes = record.changes
+    result.endpoint_deliveries = len({each.sequence for each in theirs if each.status == 204})
+    result.endpoint_deleted = sum(each.discard_reason == "endpoint deleted" for each in record.copies)
+    for figure, message in (*_of_requests(record, theirs), *_of_copies(record)):
+        setattr(result, figure, getattr(result, figure) + 1)
+        result.faults.append(message)
 
 
 def _of_requests(record: Record, arrivals: Sequence[ReceivedRequest]) -> Iterator[tuple[str, str]]:

@@ -86,25 +86,25 @@ async def read(connection: AsyncConnection) -> tuple[list[Call], list[Job], list
     return [Call(*row) for row in calls], [Job(*row) for row in jobs], [token for (token,) in waiting]
 
 
-def check(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], verdict: RunResult) -> None:
+def check(calls: Sequence[Call], jobs: Sequence[Job], waiting: Collection[str], result: RunResult) -> None:
     """Checks the jobs against the results of the calls. `waiting` contains the tokens of timers that have not fired."""
     of_token: dict[str, list[Job]] = defaultdict(list)
     for job in jobs:
         of_token[job.token].append(job)
     for token in of_token.keys() - {call.token for call in calls}:
-        verdict.faults.append(f"timer {token} has fired, and was never committed")
+        result.faults.append(f"timer {token} has fired, and was never committed")
     following: dict[str, Call] = {}
     for call in reversed(calls):
         then, following[call.entity] = following.get(call.entity), call
         if call.run_at is None:
             continue
         fired = of_token[call.token]
-        verdict.timers_fired += bool(fired)
-        verdict.timers_taken_back += then is not None and then.took_back is True
-        verdict.timers_too_late += then is not None and then.took_back is False
+        result.timers_fired += bool(fired)
+        result.timers_taken_back += then is not None and then.took_back is True
+        result.timers_too_late += then is not None and then.took_back is False
         later = of_token[then.token] if then else []
         if fault := _fault(call.run_at, fired, then, later, waits=call.token in waiting):
-            verdict.faults.append(f"timer {call.token} of {call.entity} {fault}")
+            result.faults.append(f"timer {call.token} of {call.entity} {fault}")
 
 
 def _fault(run_at: datetime, fired: list[Job], then: Call | None, later: list[Job], *, waits: bool) -> str | None:
@@ -121,4 +121,4 @@ def _fault(run_at: datetime, fired: list[Job], then: Call | None, later: list[Jo
         "is lost": not (fired or is_replaced or is_taken_back or (waits and then is None)),
         "has fired after the entity's next job": any(job.id > other.id for job in fired for other in later),
     }
-    return next((sentence for sentence, is_true in faults.items() if is_true), None)
+    return next((message for message, is_true in faults.items() if is_true), None)

@@ -80,7 +80,7 @@ async def test_an_impaired_replica_gets_at_most_half_of_the_first_attempts(
         await until(connection, KNOW_EACH_OTHER)
         warm_up = await first_attempts(receiver, await produce(connection, destinations, WARM_UP_JOBS, rng))
         [(busiest, _)] = warm_up.most_common(1)
-        receiver.answer = lambda arrival: (impairment if arrival.path == busiest else accept)(arrival)
+        receiver.responder = lambda arrival: (impairment if arrival.path == busiest else accept)(arrival)
         ids = await produce(connection, destinations, JOBS, rng)
         assert await rows(connection, RAISED) == [(notifies,)]
         share = (await first_attempts(receiver, ids))[busiest] / JOBS

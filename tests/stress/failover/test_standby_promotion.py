@@ -72,7 +72,7 @@ async def test_a_job_whose_outcome_was_not_replicated_is_sent_again(
                 await holds.wait()
                 return await accept(arrival)
 
-            receiver.answer = hold
+            receiver.responder = hold
             await produce(servers.dsn("relay"), ["twice"])
             await receiver.wait_arrived(1)
             await has_one_job(servers.standby, "running")

@@ -29,7 +29,7 @@ SELECT 't', %s, CASE WHEN n %% 2 = 0 THEN 'lane-' || n %% 5 END, to_json(repeat(
 RETURNING id
 """
 _UNDONE = "SELECT count(*) FROM outbox.job WHERE destination = 'shop' AND status <> 'done'"
-_UNANSWERED = "SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
+_ATTEMPTS_WITHOUT_RESPONSE = "SELECT count(*) FROM outbox.attempt WHERE status IS NULL"
 
 
 async def respond_slowly(_: Arrival) -> web.StreamResponse:
@@ -89,6 +89,6 @@ class Jobs:
         assert oracle.inversions(requests) == []
         assert overlapping_work(requests) == []
         again = sum(each.is_accepted for each in oracle.duplicates(requests))
-        unanswered = await value(self.connection, _UNANSWERED)
-        assert again <= unanswered
-        return f"{len(jobs)} jobs, {again} duplicates (bound {unanswered})"
+        without_response = await value(self.connection, _ATTEMPTS_WITHOUT_RESPONSE)
+        assert again <= without_response
+        return f"{len(jobs)} jobs, {again} duplicates (bound {without_response})"

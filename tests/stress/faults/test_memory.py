@@ -59,7 +59,7 @@ async def kill_at_the_limit(replica: Replica) -> None:
 async def test_payloads_of_1_mib_stay_within_the_payload_budget(
     installation: Installation, jobs: Jobs, report, compression
 ) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     installation.configure(jobs.destinations, replica={"payload_budget_bytes": BUDGET_MIB * MIB})
     await installation.succeed("compression", compression)
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
@@ -90,7 +90,7 @@ async def test_large_payloads_for_20_destinations_use_at_most_the_budget_plus_10
 
 
 async def test_the_default_budget_fits_a_container_of_128_mib(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     replica = await installation.spawn(shell=memory_limit(128))
     await jobs.all_done(replica)
@@ -138,7 +138,7 @@ async def test_claim_that_runs_out_of_memory_does_not_consume_an_attempt(
 async def test_out_of_memory_kills_consume_attempts_but_lose_no_jobs(
     installation: Installation, jobs: Jobs, report
 ) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     await jobs.insert(JOBS, payload_bytes=MIB - 2)
     for _ in range(KILLS):
         # The default budget of 256 MiB does not fit within the limit.

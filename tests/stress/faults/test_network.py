@@ -22,7 +22,7 @@ LONGER_THAN_A_LEASE_S = LEASE_S + 3
 FAULTS: list[tuple[str, float, Fault]] = [
     ("dropped", 3.0, NetworkLink.drops),
     ("partition_longer_than_a_lease", LONGER_THAN_A_LEASE_S, NetworkLink.drops),
-    ("answers_dropped", LONGER_THAN_A_LEASE_S, lambda wire: wire.drops(ways=("back",))),
+    ("responses_dropped", LONGER_THAN_A_LEASE_S, lambda wire: wire.drops(ways=("back",))),
     ("reset", 3.0, NetworkLink.resets),
     ("loss_of_30_percent", 8.0, lambda wire: wire.drops(share=0.3)),
     ("slow_link", 8.0, lambda wire: wire.slow("512kbit")),

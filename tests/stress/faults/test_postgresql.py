@@ -37,10 +37,10 @@ async def backend_killed(traffic: Traffic) -> None:
         os.kill(pid, signal.SIGKILL)
         with contextlib.suppress(psycopg.OperationalError):
             await connection.execute(b"SELECT pg_sleep(60)")
-    await eventually(lambda: answers(traffic), "the database", within_s=TIMEOUT_S, every_s=0.1)
+    await eventually(lambda: is_reachable(traffic), "the database", within_s=TIMEOUT_S, every_s=0.1)
 
 
-async def answers(traffic: Traffic) -> bool:
+async def is_reachable(traffic: Traffic) -> bool:
     """Returns whether the database accepts connections."""
     try:
         async with connected(traffic.dsn):

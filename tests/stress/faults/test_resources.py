@@ -33,7 +33,7 @@ _BLOCKS = f"import signal, time; signal.signal(signal.SIGUSR1, lambda *_: time.s
 
 
 async def test_no_attempt_fails_for_lack_of_descriptors(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     await jobs.insert(200)
     replica = await installation.spawn(shell="ulimit -n 48; exec")  # noqa: S604 - our own command
     await jobs.all_done(replica)
@@ -56,7 +56,7 @@ def few_ports() -> Iterator[None]:
 
 
 async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installation, jobs: Jobs, report) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     replica = await installation.spawn()
     await jobs.recovers(within_s=60)
     with few_ports():
@@ -72,7 +72,7 @@ async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installati
 async def test_a_process_stopped_for_longer_than_a_lease_loses_nothing(
     installation: Installation, jobs: Jobs, report
 ) -> None:
-    jobs.receiver.answer = respond_slowly
+    jobs.receiver.responder = respond_slowly
     await jobs.insert(300)
     replica = await installation.spawn()
     await jobs.receiver.wait_for(50)
@@ -92,12 +92,12 @@ async def test_another_replica_takes_over_jobs_from_a_replica_with_a_blocked_eve
         installation.configure_one(name, jobs.destinations, defaults={"headers": {"X-Replica": name}})
     unblocked = asyncio.Event()
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         if arrival.headers["X-Replica"] == "blocked":
             await unblocked.wait()
         return await accept(arrival)
 
-    jobs.receiver.answer = answer
+    jobs.receiver.responder = respond
     # Insert more jobs than slots: claimed jobs that are waiting for a slot must not be sent after unblocking either.
     await jobs.insert(300)
     blocked = await installation.spawn("blocked")
@@ -163,9 +163,9 @@ async def test_clock_jump_of_one_day_does_not_affect_delivery(
     await jobs.insert(100)
     await jobs.all_done(replica)
     # Signature timestamps come from the database clock.
-    assert all(abs(int(each.headers["webhook-timestamp"]) - time.time()) < 300 for each in jobs.receiver.answered)
+    assert all(abs(int(each.headers["webhook-timestamp"]) - time.time()) < 300 for each in jobs.receiver.completed)
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
-    assert len(jobs.receiver.answered) == 201
+    assert len(jobs.receiver.completed) == 201
     assert await stop_replica(replica) == 0
     report(await jobs.judged())
 

@@ -42,7 +42,9 @@ _SETTINGS: Groups = {
 _NEVER_LOGGED = ('loop_crashed"', 'attempt_crashed"', SECRET.removeprefix("whsec_"))
 _PROBE = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('event', %s, %s, '{}')"
 # Attempts that got no response, although the request may have reached the receiver.
-_UNANSWERED = "SELECT job_id, attempt, extract(epoch FROM failed_at)::float8 FROM outbox.attempt WHERE status IS NULL"
+_ATTEMPTS_WITHOUT_RESPONSE = (
+    "SELECT job_id, attempt, extract(epoch FROM failed_at)::float8 FROM outbox.attempt WHERE status IS NULL"
+)
 
 
 @dataclass
@@ -53,14 +55,14 @@ class Traffic:
     server: Postgres
     installation: Installation
     receiver: Receiver
-    answers: Responder
+    responder: Responder
     producers: list[Producer]
     probes: int = 0
 
     async def flows(self, number: int = 100) -> None:
         """Waits until `number` more requests have arrived."""
-        wanted = len(self.answers.arrivals) + number
-        await eventually(lambda: len(self.answers.arrivals) >= wanted, "more requests", within_s=TIMEOUT_S)
+        wanted = len(self.responder.arrivals) + number
+        await eventually(lambda: len(self.responder.arrivals) >= wanted, "more requests", within_s=TIMEOUT_S)
 
     async def says(self, event: str) -> None:
         """Waits until a replica has logged `event`."""
@@ -72,7 +74,7 @@ class Traffic:
         since_s, key = time.monotonic(), f"probe-{self.probes}"
 
         def is_delivered() -> bool:
-            return {a.destination for a in self.answers.arrivals if a.key == key and a.status == 204} == set(
+            return {a.destination for a in self.responder.arrivals if a.key == key and a.status == 204} == set(
                 FLAKY_DESTINATIONS
             )
 
@@ -88,29 +90,29 @@ class Traffic:
         """
         for producer in self.producers:
             producer.stopping = True
-        self.answers.calm = True
+        self.responder.calm = True
         await wait_until_drained(self.dsn, redrives=True)
-        unanswered = await run(self.dsn, _UNANSWERED)
+        without_response = await run(self.dsn, _ATTEMPTS_WITHOUT_RESPONSE)
         if closes_lost:
-            self._close_given_up(unanswered)
+            self._close_given_up(without_response)
         healed = len(self.installation.logged("lane_healed"))
-        verdict = oracle.RunResult(seed=0, healed=healed, in_flight_at_kills=len(unanswered))
+        result = oracle.RunResult(seed=0, healed=healed, in_flight_at_kills=len(without_response))
         async with connected(self.dsn) as connection:
-            await oracle.check(connection, self.answers.arrivals, verdict)
-        assert not verdict.faults, "\n".join(verdict.faults[:20])
+            await oracle.check(connection, self.responder.arrivals, result)
+        assert not result.faults, "\n".join(result.faults[:20])
         said = [line for line in self.installation.log.splitlines() if any(text in line for text in _NEVER_LOGGED)]
         assert not said, "\n".join(said)
         assert all(replica.is_alive for replica in self.installation.replicas), "a replica has ended"
-        return f"{verdict.jobs} jobs, {verdict.duplicates} duplicates (bound {len(unanswered)})"
+        return f"{result.jobs} jobs, {result.duplicates} duplicates (bound {len(without_response)})"
 
-    def _close_given_up(self, unanswered: list[tuple]) -> None:
+    def _close_given_up(self, without_response: list[tuple]) -> None:
         """Marks each request as closed by its deadline, or by the time its replica recorded that it got no response.
 
         The recorded time can be the earlier one, because packet loss can delay a request's arrival until its deadline.
         """
         to_monotonic_s = time.monotonic() - time.time()
-        for each in self.answers.arrivals:
-            times_s = [at_s + to_monotonic_s for *key, at_s in unanswered if key == [each.sequence, each.attempt]]
+        for each in self.responder.arrivals:
+            times_s = [at_s + to_monotonic_s for *key, at_s in without_response if key == [each.sequence, each.attempt]]
             # A redrive reuses attempt numbers, so ignore records from before this request began.
             recorded_s = [at_s for at_s in times_s if at_s >= each.began_s]
             each.closed_s = min(each.closed_s or math.inf, each.began_s + DEADLINE_S, *recorded_s)
@@ -135,16 +137,16 @@ async def start_traffic(
     await _prepare(dsn, defaults or {})
     of_relay = make_conninfo(dsn, user="relay_faults", host=host, port=port or server.port)
     installation = Installation(sandbox, sandbox.path, of_relay, fresh=True)
-    answers = Responder(seed=1, hang_s=2 * DEADLINE_S)
+    responder = Responder(seed=1, hang_s=2 * DEADLINE_S)
     producers = [Producer(dsn, f"{n}") for n in range(2)]
-    async with Receiver(answers, cancels=True) as receiver, asyncio.TaskGroup() as group:
+    async with Receiver(responder, cancels=True) as receiver, asyncio.TaskGroup() as group:
         if receivers is not None:
             receivers.to = receiver.port
         try:
             await _start(installation, (receivers or receiver).port)
             for producer in producers:
                 group.create_task(producer.run())
-            yield Traffic(dsn, server, installation, receiver, answers, producers)
+            yield Traffic(dsn, server, installation, receiver, responder, producers)
         finally:
             for producer in producers:
                 producer.stopping = True

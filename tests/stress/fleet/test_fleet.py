@@ -28,7 +28,7 @@ MANY = 8
 LEASE_S, DEADLINE_S = 7.5, 2.0
 RATE_PER_S = 40.0
 TOTAL = 6
-ANSWER_S = {"/rated": 0.005, "/narrow": 0.1, "/serial": 0.02}
+LATENCY_S = {"/rated": 0.005, "/narrow": 0.1, "/serial": 0.02}
 DESTINATIONS: dict[str, dict[str, object]] = {
     "rated": {"rate_per_s_total": RATE_PER_S},
     "narrow": {"max_in_flight_total": TOTAL},
@@ -69,9 +69,9 @@ class Seen:
         return arrival.headers["Replica"] == "replica-2" and 0 <= arrival.started - self.phases.continued_s < 1
 
 
-async def answer(arrival: Arrival) -> web.StreamResponse:
+async def respond(arrival: Arrival) -> web.StreamResponse:
     """Accepts each job, after a time that depends on the destination."""
-    await asyncio.sleep(ANSWER_S[arrival.path])
+    await asyncio.sleep(LATENCY_S[arrival.path])
     return await accept(arrival)
 
 
@@ -126,7 +126,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     async with (
         temporary_database(postgres, template, "fleet") as dsn,
         connected(dsn) as connection,
-        Receiver(answer) as receiver,
+        Receiver(respond) as receiver,
         Installation(sandbox, tmp_path_factory.mktemp("fleet"), dsn, fresh=True) as installation,
     ):
         configure(installation, receiver, limited=True)
@@ -139,7 +139,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
         last.signal(signal.SIGHUP)
         await until(connection, "SELECT every(status = 'done') FROM outbox.job")
         await last.stop()
-    return Seen(committed, receiver.answered, phases)
+    return Seen(committed, receiver.completed, phases)
 
 
 def test_fleet_exceeds_its_rate_limit_by_at_most_10_percent_in_any_10_s(seen, report):

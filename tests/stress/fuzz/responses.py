@@ -48,7 +48,7 @@ _BODY = st.one_of(
 
 
 @st.composite
-def answer(draw: st.DrawFn) -> bytes:
+def raw_response(draw: st.DrawFn) -> bytes:
     """Generates bytes that resemble an HTTP/1.1 response, but may be malformed."""
     lines = [b" ".join((draw(_VERSION), draw(_STATUS), draw(st.sampled_from([b"OK", b"", b"\xff\x00"]))))]
     lines += draw(st.lists(_HEADER, max_size=5))
@@ -58,7 +58,7 @@ def answer(draw: st.DrawFn) -> bytes:
 @st.composite
 def fuzzed_responses(draw: st.DrawFn) -> bytes:
     """Generates consecutive responses, sometimes with corrupted bytes."""
-    text = b"".join(draw(st.lists(answer(), min_size=1, max_size=3)))
+    text = b"".join(draw(st.lists(raw_response(), min_size=1, max_size=3)))
     text = b"HTTP/1.1 102 X\r\nX: y\r\n\r\n" * draw(st.sampled_from([0] * 20 + [1, 16, 17, 3000])) + text
     for _ in range(draw(st.sampled_from([0, 0, 0, 1, 3]))):
         place = draw(st.integers(0, len(text)))

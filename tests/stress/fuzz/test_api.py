@@ -109,9 +109,9 @@ def test_no_request_gets_a_server_error(fuzz: Fuzz, new_database: str) -> None:
             if method == "POST" and client is browser:
                 content = urlencode({**asked, "ids": place, "form_token": token}, errors="replace").encode()
             request = client.build_request(method, f"{path}?{query}", content=content, headers=headers)  # type: ignore[arg-type]
-            answer = runner.run(client.send(request))
-            count_outcome(f"answered {answer.status_code // 100}xx")
-            _well(answer)
+            response = runner.run(client.send(request))
+            count_outcome(f"answered {response.status_code // 100}xx")
+            _well(response)
 
         fuzz(check, share=0.02)
 
@@ -137,10 +137,10 @@ def _quoted(place: str) -> str:
     return quote(place.encode("utf-8", "replace"), safe="") or "%20"
 
 
-def _well(answer: httpx.Response) -> None:
-    assert answer.status_code < 500, answer.text
-    assert not any(token in answer.text for token in TOKENS.values())
-    assert answer.headers["x-content-type-options"] == "nosniff"
-    if answer.headers.get("content-type") == "application/json":
-        said: Mapping[str, Any] = answer.json()
-        assert answer.status_code == 200 or (said.keys() - {"field"} == {"error"} and said["error"])
+def _well(response: httpx.Response) -> None:
+    assert response.status_code < 500, response.text
+    assert not any(token in response.text for token in TOKENS.values())
+    assert response.headers["x-content-type-options"] == "nosniff"
+    if response.headers.get("content-type") == "application/json":
+        said: Mapping[str, Any] = response.json()
+        assert response.status_code == 200 or (said.keys() - {"field"} == {"error"} and said["error"])

@@ -81,6 +81,6 @@ def test_any_command_line_exits_with_a_documented_code_and_no_traceback(
         assert done.exception is None or isinstance(done.exception, SystemExit), done.exc_info
         assert 0 <= done.exit_code <= 5
         assert SECRET not in done.output
-        assert done.exit_code in (0, 1) or done.output.strip(), "no sentence"
+        assert done.exit_code in (0, 1) or done.output.strip(), "no error message"
 
     fuzz(check, share=0.01)

@@ -34,11 +34,11 @@ def _read(reader: ResponseReader, segments: list[bytes]) -> RequestResult | None
     return reader.response() if reader.status else None
 
 
-def _bounded(answer: Response, text: bytes) -> None:
-    assert re.search(rb"(?:^|\n)HTTP/1\.[01] %d[ \r\n]" % answer.status, text)
-    assert answer.status == 101 or 200 <= answer.status <= 599
-    assert len(answer.body) <= MAX_BODY_BYTES
-    assert sum(len(name) + len(value) for name, value in answer.headers.items()) <= MAX_HEAD_BYTES
+def _bounded(response: Response, text: bytes) -> None:
+    assert re.search(rb"(?:^|\n)HTTP/1\.[01] %d[ \r\n]" % response.status, text)
+    assert response.status == 101 or 200 <= response.status <= 599
+    assert len(response.body) <= MAX_BODY_BYTES
+    assert sum(len(name) + len(value) for name, value in response.headers.items()) <= MAX_HEAD_BYTES
 
 
 def test_response_parses_the_same_however_it_is_split_into_chunks(fuzz: Fuzz) -> None:

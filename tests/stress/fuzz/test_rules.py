@@ -33,7 +33,7 @@ def _retry_after(text: str, now_epoch_s: float) -> None:
     assert wait_s is None or (wait_s >= 0 and math.isfinite(wait_s))
 
 
-def _answer(text: str, now_epoch_s: float) -> None:
+def _outcome(text: str, now_epoch_s: float) -> None:
     for status in (101, 302, 410, 429, 503, 599, 999):
         result = Response(
             status, {"location": text, "retry-after": text, "date": text}, text.encode("utf-8", "replace")
@@ -86,7 +86,7 @@ def _host(text: str, _: float) -> None:
 
 
 RULES = {
-    "waits": _retry_after, "outcomes": _answer, "moments": _moment, "headers": _header, "traces": _traces,
+    "waits": _retry_after, "outcomes": _outcome, "moments": _moment, "headers": _header, "traces": _traces,
     "secrets": _secret, "hosts": _host,
 }  # fmt: skip
 

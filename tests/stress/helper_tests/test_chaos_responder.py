@@ -21,9 +21,9 @@ Connect = Callable[[], Awaitable[socket.socket]]
 
 @pytest.fixture
 def hanging() -> Responder:
-    answers = Responder(seed=1, hang_s=3_600)
-    answers.broken["hanging"] = INCIDENTS["hanging"], None
-    return answers
+    responder = Responder(seed=1, hang_s=3_600)
+    responder.broken["hanging"] = INCIDENTS["hanging"], None
+    return responder
 
 
 @pytest.fixture

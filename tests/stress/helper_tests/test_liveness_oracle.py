@@ -17,16 +17,16 @@ def arrival(job, at_s, status=204, **more):
     return ReceivedRequest(job.destination, job.job, None, "", b"", "a", **request)
 
 
-def verdict_on(journal, *arrivals):
-    verdict = RunResult(0)
-    check(journal, arrivals, END_S, verdict)
-    return verdict
+def check_liveness(journal, *arrivals):
+    result = RunResult(0)
+    check(journal, arrivals, END_S, result)
+    return result
 
 
 @pytest.mark.parametrize(("at_s", "late"), [(9.9, 0), (10.1, 1)])
 def test_job_is_late_if_it_arrives_after_its_time_bound(at_s, late):
-    verdict = verdict_on(Journal([JOB]), arrival(JOB, at_s))
-    assert (verdict.late, len(verdict.delays), verdict.faults) == (late, late, [])
+    result = check_liveness(Journal([JOB]), arrival(JOB, at_s))
+    assert (result.late, len(result.delays), result.faults) == (late, late, [])
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,7 @@ def test_job_is_late_if_it_arrives_after_its_time_bound(at_s, late):
     ],
 )
 def test_lateness_exemption_covers_only_its_own_jobs_and_period(excuse, late):
-    assert verdict_on(Journal([JOB], [excuse]), arrival(JOB, 15)).late == late
+    assert check_liveness(Journal([JOB], [excuse]), arrival(JOB, 15)).late == late
 
 
 def test_overlapping_stall_and_exemption_are_subtracted_once():
@@ -51,25 +51,25 @@ def test_overlapping_stall_and_exemption_are_subtracted_once():
 
 @pytest.mark.parametrize("wrong", [{"status": 500}, {"job": JOB._replace(database="south")}])
 def test_failed_request_or_request_from_another_database_is_not_a_delivery(wrong):
-    verdict = verdict_on(Journal([JOB]), arrival(**{"job": JOB, "at_s": 1} | wrong))
-    assert (verdict.ineffective, verdict.faults) == (1, ["job 1 of steady in north never arrived"])
+    result = check_liveness(Journal([JOB]), arrival(**{"job": JOB, "at_s": 1} | wrong))
+    assert (result.ineffective, result.faults) == (1, ["job 1 of steady in north never arrived"])
 
 
 def test_job_of_a_removed_database_need_not_arrive():
-    verdict = verdict_on(Journal([JOB], [Exemption(1, database="north")]))
-    assert (verdict.late, verdict.faults) == (0, [])
+    result = check_liveness(Journal([JOB], [Exemption(1, database="north")]))
+    assert (result.late, result.faults) == (0, [])
 
 
 def test_delivery_before_a_replay_does_not_count_as_the_replay():
     replayed = JOB._replace(since_s=6, command="replay", after_s=5)
-    verdict = verdict_on(Journal([replayed]), arrival(JOB, 1))
-    assert verdict.faults == ["job 1 of steady in north never arrived after `relay replay`"]
+    result = check_liveness(Journal([replayed]), arrival(JOB, 1))
+    assert result.faults == ["job 1 of steady in north never arrived after `relay replay`"]
 
 
 def test_redriven_job_of_a_failing_destination_only_needs_an_attempt():
     redriven = JOB._replace(bound_s=math.inf, command="dead redrive")
-    verdict = verdict_on(Journal([redriven]), arrival(JOB, 150, status=500))
-    assert (verdict.late, verdict.faults) == (0, [])
+    result = check_liveness(Journal([redriven]), arrival(JOB, 150, status=500))
+    assert (result.late, result.faults) == (0, [])
 
 
 def healthy(destination):
@@ -81,7 +81,7 @@ def healthy(destination):
 )
 def test_healthy_job_may_not_be_late_just_because_its_destination_fails_other_jobs(incident, is_spared, late):
     job = healthy("bad_topic")._replace(is_spared=is_spared)
-    assert verdict_on(Journal([job], [Exemption(0, 100, incident=incident)]), arrival(job, 101)).late == late
+    assert check_liveness(Journal([job], [Exemption(0, 100, incident=incident)]), arrival(job, 101)).late == late
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_only_unattempted_jobs_ahead_of_a_healthy_job_extend_its_time_bound(inse
     bad = [ExpectedJob("south", "bad_topic", id_, inserted_s, BOUND_S) for id_ in range(50)]
     journal = Journal([*bad, job], [Exemption(0, destination="bad_topic", incident="bad_topic")])
     refused = (arrival(each, tried_s, status=500) for each in bad)
-    assert verdict_on(journal, *refused, arrival(job, job.since_s + waited_s)).late == late
+    assert check_liveness(journal, *refused, arrival(job, job.since_s + waited_s)).late == late
 
 
 @pytest.mark.parametrize(
@@ -104,22 +104,22 @@ def test_time_bound_at_a_low_capacity_receiver_grows_only_with_jobs_accepted_mea
     """At 70% of the receiver's capacity, 140 jobs take 10 s."""
     job = healthy("small_receiver")
     others = (arrival(job._replace(job=id_), at_s, status) for id_ in range(2, 142))
-    assert verdict_on(Journal([job]), *others, arrival(job, job.since_s + waited_s)).late == late
+    assert check_liveness(Journal([job]), *others, arrival(job, job.since_s + waited_s)).late == late
 
 
 @pytest.mark.parametrize(("job", "at_s", "ineffective"), [(8, 3, 1), (7, 3, 0), (8, 6, 0)])
 def test_job_inserted_after_a_pause_must_not_arrive_before_the_resume(job, at_s, ineffective):
     journal = Journal(pauses=[Pause("north", "steady", last_job=7, ended_s=5)])
-    assert verdict_on(journal, arrival(JOB._replace(job=job), at_s)).ineffective == ineffective
+    assert check_liveness(journal, arrival(JOB._replace(job=job), at_s)).ineffective == ineffective
 
 
 @pytest.mark.parametrize(
     ("at_s", "freezes", "late"), [(8, [], 1), (6, [], 0), (8, [("a", 2, 5)], 0), (8, [("b", 2, 5)], 1)]
 )
 def test_request_to_a_replaced_url_is_a_violation_once_the_reload_time_bound_has_passed(at_s, freezes, late):
-    verdict = RunResult(0)
-    check_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, verdict)
-    assert verdict.late == late
+    result = RunResult(0)
+    check_reloads(Journal(reloads={1: 1.0}), [arrival(JOB, at_s, revision=0)], 6.0, freezes, result)
+    assert result.late == late
 
 
 def inspected(findings, *, jobs=3, at_s=30, tried=True):
@@ -129,7 +129,7 @@ def inspected(findings, *, jobs=3, at_s=30, tried=True):
     by_database = {} if findings is None else {"north": findings}
     journal = Journal(waiting, [incident], inspections=[StatusSnapshot(at_s, at_s + 1, by_database)])
     failures = [arrival(waiting[0], 1, status=503)] if tried else []
-    return verdict_on(journal, *failures, *(arrival(each, 101) for each in waiting))
+    return check_liveness(journal, *failures, *(arrival(each, 101) for each in waiting))
 
 
 @pytest.mark.parametrize(
@@ -144,8 +144,8 @@ def inspected(findings, *, jobs=3, at_s=30, tried=True):
     ],
 )
 def test_overdue_job_requires_a_finding_that_explains_the_delay(findings, unexplained):
-    verdict = inspected(findings)
-    assert (verdict.unexplained, verdict.explained, bool(verdict.faults)) == (
+    result = inspected(findings)
+    assert (result.unexplained, result.explained, bool(result.faults)) == (
         unexplained,
         3 - unexplained,
         unexplained > 0,

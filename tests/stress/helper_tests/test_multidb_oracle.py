@@ -21,10 +21,10 @@ TO_ENDPOINT = replace(TO_DESTINATION, destination="endpoint-1", database="db1")
 def found(
     *arrivals: ReceivedRequest, records: dict[str, Record] = RECORDS, pages: Sequence[Page] = ()
 ) -> dict[str, int]:
-    verdict = oracle.RunResult(0)
-    check(records, arrivals, pages, verdict)
-    figures = {name: number for name in ("misnamed", "misplaced", "crossed") if (number := getattr(verdict, name))}
-    assert len(verdict.faults) == sum(figures.values())
+    result = oracle.RunResult(0)
+    check(records, arrivals, pages, result)
+    figures = {name: number for name in ("misnamed", "misplaced", "crossed") if (number := getattr(result, name))}
+    assert len(result.faults) == sum(figures.values())
     return figures
 
 
@@ -70,7 +70,7 @@ def test_page_showing_another_databases_data_is_detected(kind: str) -> None:
 
 def test_coverage_check_fails_if_one_kind_of_page_never_shows_data_from_its_database() -> None:
     pages = [Page(kind, "db1", "/", 200, set() if kind == "portal" else {"db1"}) for kind in PAGE_KINDS]
-    assert check_page_coverage(["db1"], pages) == ["the portal shows nothing of db1, and answers [200]"]
+    assert check_page_coverage(["db1"], pages) == ["the portal shows nothing of db1, and returns [200]"]
 
 
 @pytest.mark.parametrize(
@@ -85,20 +85,20 @@ def test_coverage_check_fails_if_one_kind_of_page_never_shows_data_from_its_data
 )
 def test_replica_slot_limit_is_checked_across_all_databases(third: dict[str, object], most: int) -> None:
     first = replace(TO_DESTINATION, database="db1", closed_s=2.0)
-    verdict = oracle.RunResult(0)
-    check_slots([first, first, replace(first, database="db2", **third)], 2, verdict)
-    assert (verdict.most_in_flight, len(verdict.faults)) == (most, most - 2)
+    result = oracle.RunResult(0)
+    check_slots([first, first, replace(first, database="db2", **third)], 2, result)
+    assert (result.most_in_flight, len(result.faults)) == (most, most - 2)
 
 
 @pytest.mark.parametrize(("status", "left", "lost"), [("pending", False, 1), ("pending", True, 0), ("done", True, 1)])
 def test_only_a_removed_database_may_keep_unsent_jobs(status: str, lost: int, *, left: bool) -> None:
-    verdict = oracle.RunResult(0, left=left)
-    oracle._check_final_states([(1, "block", None, status, True, None)], [], verdict, freezes=[])
-    assert (verdict.lost, verdict.left_behind) == (lost, 1 - lost)
+    result = oracle.RunResult(0, left=left)
+    oracle._check_final_states([(1, "block", None, status, True, None)], [], result, freezes=[])
+    assert (result.lost, result.left_behind) == (lost, 1 - lost)
 
 
 def test_violation_in_one_database_fails_the_run_and_names_the_database() -> None:
-    verdict = oracle.RunResult(7)
-    verdict.add("db1", oracle.RunResult(7, jobs=2, inversions=1, faults=["out of order"]))
-    verdict.add("db2", oracle.RunResult(7, jobs=3, left=True))
-    assert verdict == oracle.RunResult(7, databases=2, jobs=5, inversions=1, faults=["db1: out of order"])
+    result = oracle.RunResult(7)
+    result.add("db1", oracle.RunResult(7, jobs=2, inversions=1, faults=["out of order"]))
+    result.add("db2", oracle.RunResult(7, jobs=3, left=True))
+    assert result == oracle.RunResult(7, databases=2, jobs=5, inversions=1, faults=["db1: out of order"])

@@ -28,7 +28,7 @@ def test_each_documented_scheduler_mechanism_has_a_mutation() -> None:
 
 
 @pytest.mark.parametrize(
-    ("old", "program", "verdict"),
+    ("old", "program", "expected"),
     [
         ("__version__ =", "import relay; raise SystemExit(relay.fault)", "caught"),
         ("__version__ =", "import relay; print(relay.fault)", "NOT CAUGHT: the check passed"),
@@ -40,11 +40,11 @@ def test_each_documented_scheduler_mechanism_has_a_mutation() -> None:
 @pytest.mark.long
 @pytest.mark.needs("git")
 def test_mutation_is_caught_only_if_the_check_fails_with_the_expected_text(
-    old: str, program: str, verdict: str
+    old: str, program: str, expected: str
 ) -> None:
     git(ROOT, "rev-parse", "HEAD")  # Copying the source tree requires a git checkout.
     edit = Replacement("relay/__init__.py", old, "fault = __version__ = 'it is planted'; _ =")
     assert runner.run_mutation(Mutation("name", "mistake", [edit], ["-c", program], "it is planted")).startswith(
-        verdict
+        expected
     )
     assert "it is planted" not in text(edit.file)

@@ -25,9 +25,9 @@ def sent(job, at_s, takes_s=0.5, status=204):
 
 
 def broken(requests, spans=(SPAN,), waiting=()):
-    verdict = check([ONE, TWO], requests, spans, [PhaseRun(Phase("any", 0, 0, "", waiting=waiting), 0, 100)])
-    found = {name for name, some in verdict.broken.items() if some}
-    assert len(verdict.faults) == len(found)
+    result = check([ONE, TWO], requests, spans, [PhaseRun(Phase("any", 0, 0, "", waiting=waiting), 0, 100)])
+    found = {name for name, some in result.broken.items() if some}
+    assert len(result.faults) == len(found)
     return found
 
 

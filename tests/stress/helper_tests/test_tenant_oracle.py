@@ -31,10 +31,10 @@ def arrival(
 
 
 def found(record: Record, *arrivals: ReceivedRequest) -> dict[str, int]:
-    verdict = oracle.RunResult(0)
-    check(record, arrivals or [arrival()], verdict)
-    figures = {name: number for name in ("leaked", "lost", "stale") if (number := getattr(verdict, name))}
-    assert len(verdict.faults) == sum(figures.values())
+    result = oracle.RunResult(0)
+    check(record, arrivals or [arrival()], result)
+    figures = {name: number for name in ("leaked", "lost", "stale") if (number := getattr(result, name))}
+    assert len(result.faults) == sum(figures.values())
     return figures
 
 
@@ -89,13 +89,13 @@ def test_only_a_deleted_endpoint_may_lose_its_jobs(reason: str, lost: int, *, de
 
 
 def test_chaos_run_without_a_delivery_to_an_endpoint_is_reported_as_not_testing_tenants() -> None:
-    verdict = oracle.RunResult(0)
-    check(RECORD, [], verdict)
-    assert "no endpoint got a job: the run does not test tenants" in verdict.untested(["endpoints"])
+    result = oracle.RunResult(0)
+    check(RECORD, [], result)
+    assert "no endpoint got a job: the run does not test tenants" in result.untested(["endpoints"])
 
 
 def test_ordering_is_checked_across_an_endpoint_url_change() -> None:
-    verdict = oracle.RunResult(0)
+    result = oracle.RunResult(0)
     overtaken = [arrival(sequence=2), replace(arrival(sequence=1, at_s=1.0), revision=2)]
-    oracle._check_order(overtaken, verdict, freezes=[])
-    assert verdict.inversions == 1
+    oracle._check_order(overtaken, result, freezes=[])
+    assert result.inversions == 1

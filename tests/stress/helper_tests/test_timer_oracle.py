@@ -32,8 +32,8 @@ FIRED, PAID = Job(1, "shop", "timer", AT), Job(2, "shop", "paid", AT)
     ],
 )
 def test_timer_oracle_reports_the_expected_violation(calls, jobs, waiting, fault):
-    verdict = RunResult(0)
+    result = RunResult(0)
 
-    check(calls, jobs, waiting, verdict)
+    check(calls, jobs, waiting, result)
 
-    assert [each.endswith(fault) for each in verdict.faults] == [True] if fault else verdict.faults == []
+    assert [each.endswith(fault) for each in result.faults] == [True] if fault else result.faults == []

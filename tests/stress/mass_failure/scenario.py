@@ -179,4 +179,4 @@ def find_violations(plan: Plan, crowd: Measurement, control: Measurement, *, noi
             p99_ms > max(2 * control_ms, control_ms + 50)
         ),
     }
-    return [f"with {plan.hard_limit} files, {sentence}" for sentence, broken in checks.items() if broken]
+    return [f"with {plan.hard_limit} files, {message}" for message, broken in checks.items() if broken]

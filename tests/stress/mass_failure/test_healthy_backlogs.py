@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 
 # A claim takes one job per slot, and prefetches at most four more per slot.
 JOBS_A_SLOT = 5
-_ANSWER_S = 0.01
+_LATENCY_S = 0.01
 _PATIENCE_S = 300
 _INSERT = """
 INSERT INTO outbox.job (topic, {column}, priority, payload)
@@ -43,7 +43,7 @@ class Crowd:
     def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
         self.positions.setdefault(int(header(head, b"relay-sequence")), len(self.positions))
         self.paths[head.split(maxsplit=2)[1]] += 1
-        asyncio.get_running_loop().call_later(_ANSWER_S, sink.transport.write, RESPONSE)
+        asyncio.get_running_loop().call_later(_LATENCY_S, sink.transport.write, RESPONSE)
 
     async def insert(self, column: str, names: Sequence[str], jobs: int = 1, *, priority: int = 1) -> set[int]:
         return {id_ for (id_,) in await rows(self.connection, _INSERT.format(column=column), priority, jobs, names)}

@@ -95,9 +95,9 @@ def broken_by(slow, url, installation, length, report):
 
 
 async def test_deliberately_injected_lock_and_notify_are_detected(broken_by):
-    sentences = "\n".join(await broken_by(NEGATIVE_CONTROL))
-    assert "of relay planted" in sentences
-    assert "commit of a change" in sentences
+    messages = "\n".join(await broken_by(NEGATIVE_CONTROL))
+    assert "of relay planted" in messages
+    assert "commit of a change" in messages
 
 
 @pytest.mark.parametrize("name", ACTIVITIES)

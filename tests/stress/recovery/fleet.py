@@ -40,7 +40,7 @@ class Fleet:
     async def live(
         self, installation: Installation, receivers: dict[str, SimulatedReceiver], until_s: float
     ) -> dict[str, SimulatedReceiver]:
-        async def answer(arrival: Arrival) -> web.StreamResponse:
+        async def respond(arrival: Arrival) -> web.StreamResponse:
             reply = receivers[arrival.path[1:]].reply(int(arrival.body), time.monotonic() - began_s)
             if reply == RESETS and arrival.transport:
                 arrival.transport.abort()
@@ -49,7 +49,7 @@ class Fleet:
             headers = {"Retry-After": str(reply.retry_after_s)} if reply.retry_after_s else {}
             return web.Response(status=reply.status, headers=headers)
 
-        async with Receiver(answer, cancels=True) as receiver:
+        async with Receiver(respond, cancels=True) as receiver:
             await self._configure(installation, receivers, receiver)
             await fast_clock.start(installation, self.replicas)
             began_s = time.monotonic()

@@ -61,7 +61,7 @@ class Case:
     def has_outage(self) -> bool:
         return any("hit" in kinds for kinds in (self.backlog, *self.steady))
 
-    def answer(self, kind: str, *, repaired: bool) -> int:
+    def status_for(self, kind: str, *, repaired: bool) -> int:
         if kind == "bad" or (kind == "hit" and not repaired):
             return self.status
         if (now_s := time.monotonic()) < self.free_s:
@@ -113,11 +113,11 @@ async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[st
     """Runs the cases and returns their measurements. After the outage, the run lasts until `end(dsn)` returns."""
     repaired_s = math.inf
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         case = cases[arrival.path.removeprefix("/")]
-        return web.Response(status=case.answer(json.loads(arrival.body), repaired=time.monotonic() >= repaired_s))
+        return web.Response(status=case.status_for(json.loads(arrival.body), repaired=time.monotonic() >= repaired_s))
 
-    async with temporary_database(postgres, template, "recovery") as dsn, Receiver(answer) as receiver:
+    async with temporary_database(postgres, template, "recovery") as dsn, Receiver(respond) as receiver:
         async with Installation(sandbox, folder, dsn, fresh=True) as installation:
             installation.base_settings = {}
             installation.configure(
@@ -130,7 +130,7 @@ async def measure(cases, end, sandbox, postgres, template, *, folder) -> dict[st
             await end(dsn)
         found = {}
         for name, case in cases.items():
-            arrivals = [each for each in receiver.answered if each.path == f"/{name}"]
+            arrivals = [each for each in receiver.completed if each.path == f"/{name}"]
             [(waiting, dead, waited_s)] = await run(dsn, _LEFT, f"to-{name}")
             figures = figures_of(case, arrivals, repaired_s if case.has_outage else began_s)
             found[name] = {**figures, "waited_s": waited_s, "waiting": waiting, "dead": dead}

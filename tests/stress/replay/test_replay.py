@@ -29,7 +29,7 @@ from tests.support.queries import rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept
 
 # The receiver takes this long, so that the latency of live jobs consists of more than scheduling on a busy machine.
-ANSWER_S = 0.02
+LATENCY_S = 0.02
 ENTITIES, JOBS = 40, 400
 RATE_PER_S = 200
 LIVE_PER_S = 50
@@ -88,9 +88,9 @@ class Seen:
         return statistics.median(p99_s(*during) / p99_s(*before) for before, during in pairs)
 
 
-async def answer(arrival: Arrival) -> web.StreamResponse:
-    """Accepts each job after ANSWER_S."""
-    await asyncio.sleep(ANSWER_S)
+async def respond(arrival: Arrival) -> web.StreamResponse:
+    """Accepts each job after LATENCY_S."""
+    await asyncio.sleep(LATENCY_S)
     return await accept(arrival)
 
 
@@ -175,7 +175,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     async with (
         temporary_database(postgres, template, "replay") as dsn,
         connected(dsn) as connection,
-        Receiver(answer) as receiver,
+        Receiver(respond) as receiver,
         Installation(sandbox, tmp_path_factory.mktemp("replay"), dsn, fresh=True) as installation,
     ):
         configure(installation, receiver, "shop")
@@ -205,7 +205,7 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
         orders = await rows(connection, ORDERS)
         committed = {name: await value(connection, JOBS_OF, name) for name in ("shop", "archive")}
     requests = {
-        name: oracle.from_arrivals(each for each in receiver.answered if each.path == f"/{name}") for name in committed
+        name: oracle.from_arrivals(each for each in receiver.completed if each.path == f"/{name}") for name in committed
     }
     return Seen(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
 

@@ -42,7 +42,7 @@ class Load:
 
     async def goes_on(self, jobs: int = 100) -> None:
         """Waits until the receiver has responded to `jobs` more requests."""
-        before = len(self._receiver.answered)
+        before = len(self._receiver.completed)
         await self._receiver.wait_for(before + jobs)
 
     async def delivered(self) -> None:

@@ -45,10 +45,10 @@ class Request:
 class GuaranteeResult:
     """The result of `check`.
 
-    `broken` lists the offending jobs or keys for each key of `SENTENCES`. `waits_s` is each job's delivery latency.
+    `broken` lists the offending jobs or keys for each key of `MESSAGES`. `waits_s` is each job's delivery latency.
     """
 
-    broken: dict[str, list[object]] = field(default_factory=lambda: {name: [] for name in SENTENCES})
+    broken: dict[str, list[object]] = field(default_factory=lambda: {name: [] for name in MESSAGES})
     waits_s: dict[Job, float] = field(default_factory=dict)
     duplicates: int = 0
     slow: int = 0
@@ -57,10 +57,10 @@ class GuaranteeResult:
     @property
     def faults(self) -> list[str]:
         """One message per violated guarantee."""
-        return [f"{SENTENCES[name]}: {len(some)}, such as {some[:5]}" for name, some in self.broken.items() if some]
+        return [f"{MESSAGES[name]}: {len(some)}, such as {some[:5]}" for name, some in self.broken.items() if some]
 
 
-SENTENCES = {
+MESSAGES = {
     "lost": "jobs that were committed and never accepted",
     "strangers": "requests with a key or a body that no committed job has",
     "unsigned": "requests whose signature the receiver refused",
@@ -76,27 +76,27 @@ def check(
     jobs: Sequence[Job], requests: Iterable[Request], spans: Iterable[Span], day: Sequence[PhaseRun]
 ) -> GuaranteeResult:
     """Checks the delivery guarantees over the whole soak run. `spans` are the trace spans of delivery attempts."""
-    verdict = GuaranteeResult()
+    result = GuaranteeResult()
     by_content = {(each.receiver, each.key, each.digest): each for each in jobs}
     accepted: dict[Job, Request] = {}
     seen: list[oracle.Request] = []
     for request in sorted(requests, key=lambda each: each.began_s):
         if request.status == 401:
-            verdict.broken["unsigned"].append(request.key)
+            result.broken["unsigned"].append(request.key)
         if (job := by_content.get((request.receiver, request.key, request.digest))) is None:
-            verdict.broken["strangers"].append(request.key)
+            result.broken["strangers"].append(request.key)
             continue
         lane = None if job.entity_key is None else (job.receiver, job.entity_key)
         is_accepted = request.status == 204
         seen.append(oracle.Request(job.id, lane, request.began_s, request.ended_s, is_accepted, source=request))
         if is_accepted:
             accepted[job] = request
-            verdict.slow += _is_slow(request)
-            verdict.waits_s.setdefault(job, request.ended_s - job.inserted_s)
-    _judge_delivery(jobs, seen, verdict)
-    verdict.broken["late"] = [job.id for job, wait_s in verdict.waits_s.items() if _is_late(job, wait_s, day)]
-    _judge_traces(accepted, spans, verdict)
-    return verdict
+            result.slow += _is_slow(request)
+            result.waits_s.setdefault(job, request.ended_s - job.inserted_s)
+    _judge_delivery(jobs, seen, result)
+    result.broken["late"] = [job.id for job, wait_s in result.waits_s.items() if _is_late(job, wait_s, day)]
+    _judge_traces(accepted, spans, result)
+    return result
 
 
 def _is_slow(request: Request) -> bool:
@@ -113,16 +113,16 @@ def _is_late(job: Job, wait_s: float, day: Sequence[PhaseRun]) -> bool:
     return wait_s - excused_s > LATE_S
 
 
-def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], verdict: GuaranteeResult) -> None:
+def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], result: GuaranteeResult) -> None:
     in_time = [replace(each, is_accepted=False) if _is_slow(each.source) else each for each in seen]
-    verdict.duplicates = len(oracle.duplicates(seen))
-    verdict.broken["lost"] = oracle.lost(seen, (each.id for each in jobs))
-    verdict.broken["repeated"] = [each.job for each in oracle.duplicates(in_time)]
-    verdict.broken["inversions"] = [each.job for each in oracle.inversions(seen)]
-    verdict.broken["overlaps"] = [later.job for _, later in oracle.overlaps(seen)]
+    result.duplicates = len(oracle.duplicates(seen))
+    result.broken["lost"] = oracle.lost(seen, (each.id for each in jobs))
+    result.broken["repeated"] = [each.job for each in oracle.duplicates(in_time)]
+    result.broken["inversions"] = [each.job for each in oracle.inversions(seen)]
+    result.broken["overlaps"] = [later.job for _, later in oracle.overlaps(seen)]
 
 
-def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdict: GuaranteeResult) -> None:
+def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], result: GuaranteeResult) -> None:
     delivering = {
         int(each.attributes["messaging.message.id"]): each
         for each in spans
@@ -136,9 +136,9 @@ def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], verdic
         told = None if span is None or job.receiver in TENANTS else _context(span.trace_id, span.span_id)
         links = [_context(each.trace_id, each.span_id) for each in span.links] if span else []
         if links == [job.traceparent[:-3]] and (request.traceparent and request.traceparent[:-3]) == told:
-            verdict.traced += 1
+            result.traced += 1
         else:
-            verdict.broken["untraced"].append(job.id)
+            result.broken["untraced"].append(job.id)
 
 
 def _context(trace_id: str, span_id: str) -> str:

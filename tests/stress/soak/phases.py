@@ -64,7 +64,7 @@ PHASES = (
         may=_BURST, waiting=[SEARCH],
     ),
     Phase(
-        "bad_release", 105, 480, "billing answers 500 to one topic; three of its jobs have one attempt", "release_bug",
+        "bad_release", 105, 480, "billing returns 500 for one topic; three of its jobs have one attempt", "release_bug",
         must=_BAD_RELEASE, waiting=[f"{BILLING} {BAD_TOPIC}"],
     ),
     Phase(
@@ -72,7 +72,7 @@ PHASES = (
         may=[*_BAD_RELEASE, "jobs_overdue billing"], waiting=[f"{BILLING} {BAD_TOPIC}"],
     ),
     Phase(
-        "outage", 75, 780, "billing's gunicorn is down, so nginx answers 502", "stop_billing",
+        "outage", 75, 780, "billing's gunicorn is down, so nginx returns 502", "stop_billing",
         must=_OUTAGE, lingers=_LAST_BREAKER, waiting=[BILLING],
     ),
     Phase(

@@ -92,20 +92,20 @@ class Run:
     async def _judge_promises(self) -> None:
         jobs = [Job(*row) for row in await run(self._production.dsn, "SELECT * FROM shop.ledger ORDER BY job_id")]
         requests = self._production.receivers.requests()
-        verdict = guarantees.check(jobs, requests, self._watch.spans, self._periods)
-        self.faults += verdict.faults + ([] if verdict.traced else ["no delivery was followed in its trace"])
+        result = guarantees.check(jobs, requests, self._watch.spans, self._periods)
+        self.faults += result.faults + ([] if result.traced else ["no delivery was followed in its trace"])
         figures = {
             "jobs": len(jobs), "requests": len(requests), "restarts": self._production.replicas.restarts,
-            "redriven": self._acts.redriven, "duplicates": verdict.duplicates, "slow": verdict.slow,
-            "traced": verdict.traced, **{name: len(some) for name, some in verdict.broken.items()},
+            "redriven": self._acts.redriven, "duplicates": result.duplicates, "slow": result.slow,
+            "traced": result.traced, **{name: len(some) for name, some in result.broken.items()},
         }  # fmt: skip
         self._report(", ".join(f"{name} {value}" for name, value in figures.items()))
-        self._tell_waits(verdict)
+        self._tell_waits(result)
 
-    def _tell_waits(self, verdict: GuaranteeResult) -> None:
+    def _tell_waits(self, result: GuaranteeResult) -> None:
         self._report(f"{'inserted in':12}{'jobs':>8}{'accepted after, p50':>21}{'p99':>10}{'most':>10}")
         for each in self._periods:
-            waits_s = [s for job, s in verdict.waits_s.items() if each.began_s <= job.inserted_s < each.ended_s]
+            waits_s = [s for job, s in result.waits_s.items() if each.began_s <= job.inserted_s < each.ended_s]
             if waits_s:
                 times = f"{statistics.median(waits_s):19.2f} s{p99(waits_s):8.2f} s{max(waits_s):8.2f} s"
                 self._report(f"{each.phase.name:12}{len(waits_s):8}{times}")

@@ -40,9 +40,9 @@ def required_symptoms(period: PhaseRun, *, alerts: bool) -> dict[str, float]:
 def check(periods: Sequence[PhaseRun], looks: Sequence[Observation], *, alerts: bool) -> list[str]:
     """Returns a message for each symptom that was missing or unexpected in a phase."""
     return [
-        sentence
+        message
         for period in periods
-        for sentence in (*_missing(period, looks, alerts=alerts), *_unexpected(period, periods, looks))
+        for message in (*_missing(period, looks, alerts=alerts), *_unexpected(period, periods, looks))
     ]
 
 

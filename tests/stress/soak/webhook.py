@@ -27,7 +27,7 @@ def application(environment: dict[str, Any], start_response: Callable[..., objec
     began_s, body = time.time(), environment["wsgi.input"].read()
     receiver = environment["PATH_INFO"].rpartition("/")[2]
     headers = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if name[:5] == "HTTP_"}
-    status = _answer(receiver, headers, body)
+    status = _choose_status(receiver, headers, body)
     request = {
         "receiver": receiver,
         "key": headers.get("webhook-id"),
@@ -39,11 +39,11 @@ def application(environment: dict[str, Any], start_response: Callable[..., objec
         "ended_s": time.time(),
     }
     os.write(_RECORD, json.dumps(request).encode() + b"\n")
-    start_response(f"{status} Answered", [("Content-Length", "0")])
+    start_response(f"{status} Scripted", [("Content-Length", "0")])
     return []
 
 
-def _answer(receiver: str, headers: dict[str, str], body: bytes) -> int:
+def _choose_status(receiver: str, headers: dict[str, str], body: bytes) -> int:
     try:
         payload = Webhook(_SECRETS[receiver]).verify(body, headers)
     except WebhookVerificationError:

@@ -114,7 +114,7 @@ async def check(
         assert await rows(connection, "SELECT detail, convert_from(response, 'UTF8') FROM outbox.attempt") == []
         async with Sender() as sender:
             for number, (name, url) in enumerate(urls.items()):
-                await _answers(
+                await _statuses(
                     sender, Destination(name, url, secrets=(secret_bytes(SECRET),)), 10 * number + 1, connection
                 )
         expected = [(10 * number + offset, "19.99") for number in range(len(programs)) for offset in range(3)]
@@ -146,8 +146,8 @@ async def check_backlog_and_restart(program: Program, installation: Installation
                 assert await rows(shop, "SELECT count(*) FROM payment") == [(2 * BACKLOG_JOBS,)]
 
 
-async def _answers(sender: Sender, destination: Destination, order: int, connection: Connection) -> None:
-    async def answer(job: Job, *, age_s: int = 0, of: Destination = destination) -> int:
+async def _statuses(sender: Sender, destination: Destination, order: int, connection: Connection) -> None:
+    async def deliver(job: Job, *, age_s: int = 0, of: Destination = destination) -> int:
         sent = build_headers(job, of, int(time.time()) - age_s)
         result = await sender.send(of, sent, job.body)
         assert isinstance(result, Response), result
@@ -158,18 +158,18 @@ async def _answers(sender: Sender, destination: Destination, order: int, connect
         content_type="application/json", body=_payload(order).encode(), headers={}, attempts=1, claims=1,
     )  # fmt: skip
     forger = replace(destination, secrets=(b"f" * 24,))
-    assert [await answer(job, of=forger), await answer(job, age_s=600)] == [401, 401], destination
-    assert [await answer(job), await answer(job)] == [204, 204], destination
+    assert [await deliver(job, of=forger), await deliver(job, age_s=600)] == [401, 401], destination
+    assert [await deliver(job), await deliver(job)] == [204, 204], destination
     ping = replace(job, topic="relay.ping", idempotency_key=f"ping-{order}", body=b'{"type": "relay.ping"}')
-    assert await answer(ping) == 204, destination
+    assert await deliver(ping) == 204, destination
     # A failed request must not consume its idempotency key.
     second = replace(job, idempotency_key=f"key-{order + 1}", body=_payload(order + 1).encode())
-    assert await answer(replace(second, body=b'{"order_id": 1, "total": null}')) == 500, destination
+    assert await deliver(replace(second, body=b'{"order_id": 1, "total": null}')) == 500, destination
     async with connection.transaction():
         await connection.execute("INSERT INTO received (key) VALUES (%s)", [second.idempotency_key])
-        assert await answer(second) == 409, destination
+        assert await deliver(second) == 409, destination
         await connection.execute("DELETE FROM received WHERE key = %s", [second.idempotency_key])
-    assert await answer(second) == 204, destination
+    assert await deliver(second) == 204, destination
 
 
 def _payload(order: int) -> str:

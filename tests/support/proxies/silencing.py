@@ -19,7 +19,7 @@ class SilencingProxy(TcpProxy):
         self.silenced = 0
         #: How many times a client sent data after a server reply, over all connections.
         self.round_trips = 0
-        self._answered = True
+        self._server_sent_last = True
         self._carrying: set[asyncio.Task[None]] = set()
         self._ends: list[asyncio.StreamWriter] = []
 
@@ -45,8 +45,8 @@ class SilencingProxy(TcpProxy):
     async def _carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, there: bool) -> None:
         with contextlib.suppress(ConnectionError):
             while data := await source.read(1 << 16):
-                self.round_trips += there and self._answered
-                self._answered = not there
+                self.round_trips += there and self._server_sent_last
+                self._server_sent_last = not there
                 sink.write(data)
                 await sink.drain()
         sink.close()

@@ -49,8 +49,8 @@ class ReplicaClient:
 
     def _get(self, path: str) -> tuple[int, str]:
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=30) as answer:
-                return answer.status, answer.read().decode()
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.port}{path}", timeout=30) as response:
+                return response.status, response.read().decode()
         except urllib.error.HTTPError as refusal:
             return refusal.code, refusal.read().decode()
 
@@ -74,13 +74,13 @@ class ReplicaClient:
         """Waits until the response for `path` has this status and contains `text`; returns the whole text."""
         last = (0, "")
 
-        async def is_the_answer() -> bool:
+        async def is_expected_response() -> bool:
             nonlocal last
             last = await self.get(path)
             return last[0] == status and text in last[1]
 
         try:
-            await eventually(is_the_answer, within_s=timeout_s)
+            await eventually(is_expected_response, within_s=timeout_s)
         except TimeoutError:
-            raise AssertionError(f"{path} answered {last} and never {status} with {text!r}") from None
+            raise AssertionError(f"{path} returned {last} and never {status} with {text!r}") from None
         return last[1]

@@ -60,14 +60,14 @@ class Customer:
 
     async def submit(self, path: str, fields: dict[str, Any] | None = None) -> httpx.Response:
         """Posts a form, follows a redirect if there is one, and returns the resulting page."""
-        answer = await self.post(path, fields)
-        return await self.get(answer.headers["location"]) if answer.is_redirect else answer
+        response = await self.post(path, fields)
+        return await self.get(response.headers["location"]) if response.is_redirect else response
 
     async def read(self, path: str) -> str:
         """Returns the visible text of a page, and asserts that its status is 200."""
-        answer = await self.get(path)
-        assert answer.status_code == 200, text(answer)
-        return text(answer)
+        response = await self.get(path)
+        assert response.status_code == 200, text(response)
+        return text(response)
 
 
 @dataclass
@@ -97,9 +97,9 @@ class ServedPortal:
 
 async def open_session(proxy: httpx.AsyncClient, link: str) -> Customer:
     """Redeems a link or a bare link token through `proxy`, and returns the customer with the new session."""
-    answer = await _use(proxy, link.rpartition("#")[2], _PROBE)
-    token = answer.headers["set-cookie"].split(";")[0].partition("=")[2]
-    return Customer(proxy, answer.json()["home"].removesuffix("/"), token, derive_form_token(token))
+    response = await _use(proxy, link.rpartition("#")[2], _PROBE)
+    token = response.headers["set-cookie"].split(";")[0].partition("=")[2]
+    return Customer(proxy, response.json()["home"].removesuffix("/"), token, derive_form_token(token))
 
 
 async def _use(proxy: httpx.AsyncClient, token: str, cookie: str) -> httpx.Response:
@@ -136,9 +136,9 @@ def event(job_id: int, tenant: str = "acme") -> str:
     return f"/events/{KEYS.encrypt_text(tenant, str(job_id))}"
 
 
-def text(answer: httpx.Response) -> str:
+def text(response: httpx.Response) -> str:
     """Returns the visible text of a page as a single line."""
-    return " ".join(html.unescape(re.sub(r"<[^>]*>", "", answer.text)).split())
+    return " ".join(html.unescape(re.sub(r"<[^>]*>", "", response.text)).split())
 
 
 def _named(headers: dict[str, str]) -> dict[str, str]:

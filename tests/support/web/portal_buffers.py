@@ -73,10 +73,10 @@ class Meter:
             path = each.replace("/events/{event}", event(self._newest)).format(endpoint=self._endpoint)
             before = await self._buffers()
             if path.startswith("POST "):
-                answer = await customer.post(path.removeprefix("POST "), {"since": "2999-01-01"})
+                response = await customer.post(path.removeprefix("POST "), {"since": "2999-01-01"})
             else:
-                answer = await customer.get(path)
-            assert answer.status_code == 200, answer.text
+                response = await customer.get(path)
+            assert response.status_code == 200, response.text
             found[each] = await self._buffers() - before
         return found
 

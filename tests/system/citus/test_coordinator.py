@@ -24,8 +24,8 @@ async def test_job_on_the_coordinator_commits_together_with_worker_rows_despite_
     assert (arrival.body, "Relay-Database" in arrival.headers) == (b'{"order_id": 42}', False)
     assert await cluster.run("SELECT count(*) FROM outbox.job") == [(1,)]
     assert [await cluster.run(HAS_SCHEMA, group=group) for group in (1, 2)] == [[(False,)]] * 2
-    [(level, sentence)] = await cluster.findings()
-    assert (level, sentence.partition(", with Citus ")[0]) == ("ok", "the outbox is on the coordinator")
+    [(level, message)] = await cluster.findings()
+    assert (level, message.partition(", with Citus ")[0]) == ("ok", "the outbox is on the coordinator")
 
 
 async def test_schedule_and_unschedule_work_in_transactions_that_update_worker_rows(

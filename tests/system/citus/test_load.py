@@ -71,7 +71,7 @@ async def test_no_job_is_lost_or_reordered_when_a_citus_worker_crashes(cluster: 
         await receiver.wait_until(lambda got: any(each.headers["Relay-Database"] == "node-2" for each in got))
         crashing.kill()
         await producers.commit(PHASE // 10)
-        before = len(receiver.answered)
+        before = len(receiver.completed)
         await producers.commit(PHASE // 10)
         await receiver.wait_for(before + 1)
         await asyncio.to_thread(crashing.start)

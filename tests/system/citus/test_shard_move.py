@@ -27,7 +27,7 @@ class Inbox:
         self.refused: set[str] = set()
         self._connection = connection
 
-    async def answer(self, arrival: Arrival) -> web.StreamResponse:
+    async def respond(self, arrival: Arrival) -> web.StreamResponse:
         """Handles one webhook request."""
         event = outbox_receiver.verify(arrival.headers, arrival.body, [SECRET])
         if event.database in self.refused:
@@ -46,7 +46,7 @@ async def inbox(cluster: Cluster, receiver: Receiver, new_database: str) -> Asyn
     async with await psycopg.AsyncConnection.connect(new_database, autocommit=True) as connection:
         await connection.execute(outbox_receiver.SCHEMA)
         inbox = Inbox(connection)
-        receiver.answer = inbox.answer
+        receiver.responder = inbox.respond
         yield inbox
 
 

@@ -24,5 +24,5 @@ async def sender() -> AsyncIterator[Sender]:
 async def oauth(sender: Sender) -> AsyncIterator[OAuthSetup]:
     """A receiver that accepts only the provider's tokens."""
     provider = OAuthProvider()
-    async with Receiver(provider.answer) as identity, Receiver(provider.protect) as receiver:
+    async with Receiver(provider.respond) as identity, Receiver(provider.protect) as receiver:
         yield OAuthSetup(sender, identity, receiver, provider)

@@ -25,11 +25,11 @@ def client(sender: Sender, destination: Destination = SHOP) -> httpx.AsyncClient
 async def test_httpx_transport_handles_get_put_post_streamed_bodies_and_gzip(
     sender: Sender, receiver: Receiver
 ) -> None:
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         headers = {"Content-Encoding": "gzip", "X-Seen": arrival.headers["X-Own"]}
         return web.Response(status=201, body=gzip.compress(arrival.body * 5_000), headers=headers)
 
-    receiver.answer = answer
+    receiver.responder = respond
     async with client(sender) as ours:
         for method in ("GET", "PUT", "POST"):
             response = await ours.request(method, receiver.url("/a?b=c"), headers={"X-Own": method}, content=b"ab")
@@ -58,7 +58,7 @@ async def test_httpx_transport_enforces_the_egress_policy_and_deadline(
         await asyncio.Event().wait()
         return web.Response()
 
-    receiver.answer = never
+    receiver.responder = never
     destination = Destination("shop", "https://shop.invalid/", **settings)  # type: ignore[arg-type]
     async with client(sender, destination) as ours:
         with pytest.raises(error) as caught:

@@ -69,8 +69,8 @@ async def test_proxy_credentials_echoed_by_the_proxy_are_redacted(loaded: Load, 
     ],
 )
 def test_each_kind_of_echoed_credential_is_redacted(loaded: Load, keys: str, secret: str, repeated: str) -> None:
-    answer = Response(401, {}, f"no: {repeated}!".encode())
-    assert stored(answer, configured(loaded, keys, secret)).response == b"no: [withheld]!"
+    response = Response(401, {}, f"no: {repeated}!".encode())
+    assert stored(response, configured(loaded, keys, secret)).response == b"no: [withheld]!"
 
 
 def test_short_header_value_is_not_redacted(loaded: Load) -> None:
@@ -98,8 +98,8 @@ def test_credential_echoed_in_a_response_header_is_redacted_from_the_error_detai
 
 
 def test_latin_1_response_is_redacted_and_stored_as_utf_8(loaded: Load) -> None:
-    answer = Response(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
-    assert stored(answer, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
+    response = Response(401, {"content-type": "text/plain; charset=ISO-8859-1"}, "ungültig: S3cr3t".encode("latin-1"))
+    assert stored(response, configured(loaded, BEARER, "S3cr3t")).response.decode() == "ungültig: [withheld]"
 
 
 async def test_access_token_is_redacted_from_the_response_body_and_error_detail(oauth: OAuthSetup) -> None:
@@ -107,7 +107,7 @@ async def test_access_token_is_redacted_from_the_response_body_and_error_detail(
         value = arrival.headers["Authorization"]
         return web.Response(status=302, text=value, headers={"Location": f"https://{value.split()[1]}.example"})
 
-    oauth.receiver.answer = repeat
+    oauth.receiver.responder = repeat
     failure = stored(await oauth.send(), oauth.destination())
     assert failure.response == b"Bearer [withheld]"
     assert failure.detail == "302 Found, redirect to host [withheld].example not followed"
@@ -117,6 +117,6 @@ async def test_successful_ping_redacts_an_echoed_access_token(oauth: OAuthSetup)
     async def repeat(arrival: Arrival) -> web.StreamResponse:
         return web.json_response({"Authorization": arrival.headers["Authorization"]})
 
-    oauth.receiver.answer = repeat
+    oauth.receiver.responder = repeat
     pinged = await ping([oauth.destination()], "shop")
     assert (pinged.status, json.loads(pinged.response)) == (200, {"Authorization": "Bearer [withheld]"})

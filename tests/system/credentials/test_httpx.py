@@ -210,13 +210,13 @@ async def test_documented_signing_flow_produces_a_valid_signature(loaded, sender
 async def test_documented_login_flow_shares_its_token_and_renews_it_once_when_revoked(sender, receiver):
     tokens = []
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.path == "/login":
             tokens.append(f"token-{len(tokens)}")
             return web.json_response({"token": tokens[-1]})
         return web.Response(status=204 if arrival.headers["Authorization"] == f"Bearer {tokens[-1]}" else 401)
 
-    receiver.answer = answer
+    receiver.responder = respond
     login = HttpxAuth("partner_auth:Login", json.dumps({"url": receiver.url("/login"), "password": HIDDEN}))
     destination = receiver.destination(auth=login)
     for _ in range(2):

@@ -135,7 +135,7 @@ async def test_canceled_auth_flow_is_cleaned_up_in_its_own_thread_and_context(st
             threads.extend([began_in.get(None), threading.current_thread()])
 
     threads, began_in = [], contextvars.ContextVar("began_in")
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     attempt = start(flow)
     await eventually(lambda: receiver.arrivals)
     attempt.cancel()

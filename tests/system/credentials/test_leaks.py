@@ -77,8 +77,8 @@ async def test_no_credential_leaks_into_logs_traces_pages_commands_or_the_databa
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     port, provider = free_port(), OAuthProvider(clients={"relay": SECRETS["CLIENT"]})
-    receiver.answer = repeat
-    async with Receiver(provider.answer) as identity, Collector() as collector:
+    receiver.responder = repeat
+    async with Receiver(provider.respond) as identity, Collector() as collector:
         installation.environment |= {
             "RELAY_LOG_LEVEL": "debug",
             "ADMIN": ADMIN_TOKEN,

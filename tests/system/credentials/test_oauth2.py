@@ -52,7 +52,7 @@ async def test_concurrent_deliveries_share_one_token_request(oauth: OAuthSetup) 
 
 
 async def test_no_request_begins_with_an_expired_token(oauth: OAuthSetup) -> None:
-    oauth.provider.expires_in, oauth.receiver.answer = 1, status(DELIVERED)
+    oauth.provider.expires_in, oauth.receiver.responder = 1, status(DELIVERED)
     while len(oauth.identity.arrivals) < 3:
         began_s = time.monotonic()
         assert outcome(await oauth.send()) == DELIVERED
@@ -77,9 +77,9 @@ async def test_slow_renewal_of_a_valid_token_does_not_block_deliveries(
 
     async def hang(arrival: Arrival) -> web.StreamResponse:
         await never.wait()
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
-    oauth.identity.answer = hang
+    oauth.identity.responder = hang
     for _ in range(3):
         assert outcome(await oauth.send()) == DELIVERED
     await oauth.identity.wait_arrived(2)
@@ -93,7 +93,7 @@ async def test_failed_token_renewal_is_not_retried_immediately(
     monkeypatch.setattr(token_renewal, "RENEWAL_FRACTION", 0.0)
     monkeypatch.setattr(token_renewal, "MIN_BACKOFF_S", token_renewal.MAX_BACKOFF_S)
     assert outcome(await oauth.send()) == DELIVERED
-    oauth.identity.answer = status(503)
+    oauth.identity.responder = status(503)
     await oauth.send()
     await oauth.identity.wait_for(2)
     for _ in range(5):
@@ -110,7 +110,7 @@ async def test_401_renews_the_token_and_resends_the_request_in_the_same_attempt(
 
 
 async def test_persistent_401_causes_only_one_token_renewal_and_one_resend(oauth: OAuthSetup) -> None:
-    oauth.receiver.answer = status(401)
+    oauth.receiver.responder = status(401)
     assert outcome(await oauth.send()) == 401
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (2, 2)
     # Later deliveries do not fetch new tokens, which would be rejected too.
@@ -122,7 +122,7 @@ async def test_token_renewals_back_off_while_the_receiver_keeps_returning_401(
     oauth: OAuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(token_renewal, "REJECTION_COOLDOWN_S", 1e-6)
-    oauth.receiver.answer = status(401)
+    oauth.receiver.responder = status(401)
     assert {outcome(await oauth.send()) for _ in range(50)} == {401}
     # After 32 doublings, the cooldown is 1 hour.
     assert len(oauth.identity.arrivals) <= 33
@@ -130,15 +130,15 @@ async def test_token_renewals_back_off_while_the_receiver_keeps_returning_401(
 
 @pytest.mark.parametrize("number", [429, 503])
 async def test_token_provider_gets_no_request_during_its_retry_after_delay(oauth: OAuthSetup, number: int) -> None:
-    oauth.identity.answer = status(number, Retry_After="600")
+    oauth.identity.responder = status(number, Retry_After="600")
     found = {outcome(await oauth.send()) for _ in range(3)}
     assert (found, len(oauth.identity.arrivals)) == ({f"status {number}; it is asked again after 600 s"}, 1)
 
 
 async def test_token_is_requested_again_after_the_providers_retry_after_delay(oauth: OAuthSetup) -> None:
-    oauth.identity.answer = status(429, Retry_After="0.01")
+    oauth.identity.responder = status(429, Retry_After="0.01")
     await oauth.send()
-    oauth.identity.answer = oauth.provider.answer
+    oauth.identity.responder = oauth.provider.respond
 
     async def is_delivered() -> bool:
         return outcome(await oauth.send()) == DELIVERED
@@ -148,14 +148,14 @@ async def test_token_is_requested_again_after_the_providers_retry_after_delay(oa
 
 
 async def test_retry_after_delay_from_a_token_provider_is_capped_at_one_hour(oauth: OAuthSetup) -> None:
-    oauth.identity.answer = status(429, Retry_After="Fri, 01 Jan 2100 00:00:00 GMT")
+    oauth.identity.responder = status(429, Retry_After="Fri, 01 Jan 2100 00:00:00 GMT")
     assert outcome(await oauth.send()) == "status 429; it is asked again after 3600 s"
 
 
 async def test_provider_error_is_reported_if_token_renewal_after_a_401_fails(oauth: OAuthSetup) -> None:
     await oauth.send()
     oauth.provider.revoke()
-    oauth.identity.answer = status(503)
+    oauth.identity.responder = status(503)
     assert outcome(await oauth.send()) == "status 503"
 
 
@@ -174,9 +174,9 @@ async def test_next_delivery_retries_a_failed_token_request(oauth: OAuthSetup) -
     async def flap(arrival: Arrival) -> web.StreamResponse:
         if len(oauth.identity.arrivals) % 2:
             return web.Response(status=502, text=SECRET)
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
-    oauth.identity.answer = flap
+    oauth.identity.responder = flap
     found = []
     for _ in range(4):
         found.append(outcome(await oauth.send()))
@@ -187,13 +187,13 @@ async def test_next_delivery_retries_a_failed_token_request(oauth: OAuthSetup) -
 async def test_delivery_times_out_if_token_fetch_plus_request_exceed_the_deadline(oauth: OAuthSetup) -> None:
     async def late_token(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.3)
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
     async def late_response(_: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.9)
         return web.Response()
 
-    oauth.identity.answer, oauth.receiver.answer = late_token, late_response
+    oauth.identity.responder, oauth.receiver.responder = late_token, late_response
     result = await oauth.send(deadline_s=1)
     assert isinstance(result, RequestError)
     assert HUNG.search(result.detail)
@@ -206,13 +206,13 @@ async def test_token_fetch_and_delivery_share_one_deadline(oauth: OAuthSetup) ->
 
     async def late(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(0.3)
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
     async def hang(_: Arrival) -> web.StreamResponse:
         await never.wait()
         return web.Response()
 
-    oauth.identity.answer, oauth.receiver.answer = late, hang
+    oauth.identity.responder, oauth.receiver.responder = late, hang
     result = await oauth.send(deadline_s=0.8)
     ended_s = time.monotonic()
     never.set()
@@ -230,7 +230,7 @@ async def test_token_renewal_after_a_401_respects_the_deadline(oauth: OAuthSetup
         return web.Response()
 
     oauth.provider.revoke()
-    oauth.identity.answer = hang
+    oauth.identity.responder = hang
     result = await oauth.send(deadline_s=0.3)
     never.set()
     assert isinstance(result, RequestError)
@@ -246,7 +246,7 @@ async def test_hung_token_provider_fails_deliveries_with_a_timeout(oauth: OAuthS
         await never.wait()
         return web.Response()
 
-    oauth.identity.answer = hang
+    oauth.identity.responder = hang
     found = {outcome(await oauth.send(deadline_s=0.3)) for _ in range(2)}
     never.set()
     assert all(HUNG.match(str(each)) for each in found), found
@@ -257,9 +257,9 @@ async def test_job_that_expires_during_the_token_fetch_is_not_sent(oauth: OAuthS
 
     async def late(arrival: Arrival) -> web.StreamResponse:
         await asyncio.sleep(expires_s + 0.01 - time.monotonic())
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
-    oauth.identity.answer = late
+    oauth.identity.responder = late
     with pytest.raises(ExpiredError):
         await oauth.sender.send(oauth.destination(), HEADERS, b"{}", expires_s)
     assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
@@ -270,9 +270,9 @@ async def test_shutdown_aborts_a_delivery_that_is_waiting_for_a_token(oauth: OAu
 
     async def late(arrival: Arrival) -> web.StreamResponse:
         await stopped.wait()
-        return await oauth.provider.answer(arrival)
+        return await oauth.provider.respond(arrival)
 
-    oauth.identity.answer = late
+    oauth.identity.responder = late
     request = asyncio.create_task(oauth.send(deadline_s=600.0, connect_timeout_s=600.0))
     await oauth.identity.wait_arrived(1)
     oauth.sender.authenticators.stop()
@@ -321,10 +321,10 @@ async def test_canceling_one_delivery_does_not_cancel_the_shared_token_fetch(oau
 async def test_invalid_or_error_token_response_fails_the_delivery_with_a_reason(
     oauth: OAuthSetup, number: int, body: str, why: str
 ) -> None:
-    async def answer(_: Arrival) -> web.StreamResponse:
+    async def respond(_: Arrival) -> web.StreamResponse:
         return web.Response(status=number, text=body, headers={"Location": "https://elsewhere.example/"})
 
-    oauth.identity.answer = answer
+    oauth.identity.responder = respond
     assert outcome(await oauth.send()) == why
     assert oauth.receiver.arrivals == []
 
@@ -333,11 +333,11 @@ async def test_invalid_or_error_token_response_fails_the_delivery_with_a_reason(
 async def test_6000_character_token_is_used_with_a_missing_or_unusual_expires_in(
     oauth: OAuthSetup, lifetime: str
 ) -> None:
-    async def answer(_: Arrival) -> web.StreamResponse:
+    async def respond(_: Arrival) -> web.StreamResponse:
         return web.Response(text=f'{{"access_token": "{"x" * 6_000}"{lifetime}}}')
 
-    oauth.identity.answer = answer
-    oauth.receiver.answer = status(204)
+    oauth.identity.responder = respond
+    oauth.receiver.responder = status(204)
     assert outcome(await oauth.send()) == DELIVERED
     assert oauth.receiver.arrivals[0].headers["Authorization"] == f"Bearer {'x' * 6_000}"
 

@@ -20,7 +20,7 @@ async def test_identity_provider_outage_does_not_use_up_attempts(
 ) -> None:
     installation.heartbeat_s = 0.5
     provider = OAuthProvider()
-    receiver.answer = provider.protect
+    receiver.responder = provider.protect
     async with Receiver(status(503)) as identity:
         installation.environment["CLIENT_SECRET"] = CLIENT_SECRET
         client = {"token_url": identity.url("/token"), "client_id": ID, "client_secret": {"env": "CLIENT_SECRET"}}
@@ -39,7 +39,7 @@ async def test_identity_provider_outage_does_not_use_up_attempts(
         shown = await installation.command("status", "--details")
         assert re.search(rf"^shop .* token: {re.escape(why)}$", shown.output, re.MULTILINE)
         assert receiver.arrivals == []
-        identity.answer = provider.answer
+        identity.responder = provider.respond
         await until(connection, "SELECT count(*) = 100 FROM outbox.job WHERE status = 'done'")
         assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
         await replica.event("breaker_closed", destination="shop")

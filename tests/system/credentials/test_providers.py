@@ -24,25 +24,25 @@ destinations:
 """
 
 
-def answer_with(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
+def respond_with_body(oauth: OAuthSetup, body: str, number: int = 200, headers: dict[str, str] | None = None) -> None:
     """Makes the provider return this response, and makes the receiver accept any token."""
 
-    async def answer(_: Arrival) -> web.StreamResponse:
+    async def respond(_: Arrival) -> web.StreamResponse:
         return web.Response(status=number, text=body, headers=headers)
 
-    oauth.identity.answer, oauth.receiver.answer = answer, status(DELIVERED)
+    oauth.identity.responder, oauth.receiver.responder = respond, status(DELIVERED)
 
 
 def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
     """Makes the provider issue numbered tokens, and makes the receiver reject token 1 with the status `number`."""
 
-    async def answer(_: Arrival) -> web.StreamResponse:
+    async def respond(_: Arrival) -> web.StreamResponse:
         return web.json_response({"access_token": str(len(oauth.identity.arrivals)), **fields})
 
     async def protect(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=number if arrival.headers["Authorization"] == "Bearer 1" else DELIVERED)
 
-    oauth.identity.answer, oauth.receiver.answer = answer, protect
+    oauth.identity.responder, oauth.receiver.responder = respond, protect
 
 
 @pytest.mark.parametrize(
@@ -59,14 +59,14 @@ def expire_with(oauth: OAuthSetup, number: int, **fields: object) -> None:
     ids=lambda value: str(value)[:70],
 )
 async def test_nonstandard_token_response_is_accepted_and_cached(oauth: OAuthSetup, number: int, body: str) -> None:
-    answer_with(oauth, body, number)
+    respond_with_body(oauth, body, number)
     assert [outcome(await oauth.send()) for _ in range(2)] == [DELIVERED] * 2
     assert [each.headers["Authorization"] for each in oauth.receiver.arrivals] == ["Bearer abc"] * 2
     assert len(oauth.identity.arrivals) == 1
 
 
 async def test_token_response_with_a_non_ascii_header_is_accepted(oauth: OAuthSetup) -> None:
-    answer_with(oauth, '{"access_token": "abc"}', headers={"X-Region": "Zürich"})
+    respond_with_body(oauth, '{"access_token": "abc"}', headers={"X-Region": "Zürich"})
     assert outcome(await oauth.send()) == DELIVERED
 
 
@@ -83,7 +83,7 @@ async def test_token_response_with_a_non_ascii_header_is_accepted(oauth: OAuthSe
 async def test_response_without_a_usable_token_fails_the_delivery_with_a_reason(
     oauth: OAuthSetup, number: int, body: str, why: str
 ) -> None:
-    answer_with(oauth, body, number)
+    respond_with_body(oauth, body, number)
     assert outcome(await oauth.send()) == why
 
 
@@ -104,7 +104,7 @@ async def test_403_does_not_renew_a_token_within_its_lifetime(oauth: OAuthSetup)
 
 async def test_persistent_403_causes_only_one_token_renewal(oauth: OAuthSetup) -> None:
     expire_with(oauth, 403)
-    oauth.receiver.answer = status(403)
+    oauth.receiver.responder = status(403)
     assert [outcome(await oauth.send()) for _ in range(4)] == [403] * 4
     assert (len(oauth.receiver.arrivals), len(oauth.identity.arrivals)) == (5, 2)
 

@@ -39,5 +39,5 @@ async def inbox(database: str, receiver: Receiver) -> AsyncIterator[Inbox]:
         await connection.execute("SET search_path = pg_temp")
         await connection.execute(outbox.SCHEMA.encode())
         inbox = Inbox(connection, [SECRET, tenants.SECRET])
-        receiver.answer = inbox.answer
+        receiver.responder = inbox.respond
         yield inbox

@@ -67,8 +67,8 @@ async def export(connection: Connection, sender: str, changes: Sequence[ApiRespo
     await connection.execute("DROP SCHEMA IF EXISTS endpoint_import CASCADE")
     await run(connection, "tables")
     for number, change in enumerate(changes):
-        answer = {"uid" if sender == "convoy" else "id": f"old-{number}", **PLAIN[sender], **change}
-        await connection.execute("INSERT INTO answers VALUES (%s, %s)", [f"t{number:02}", Jsonb(answer)])
+        exported = {"uid" if sender == "convoy" else "id": f"old-{number}", **PLAIN[sender], **change}
+        await connection.execute("INSERT INTO answers VALUES (%s, %s)", [f"t{number:02}", Jsonb(exported)])
     await run(connection, f"from {sender}")
 
 

@@ -14,7 +14,7 @@ from tests.support.receiver import Arrival
 
 @dataclass
 class Inbox:
-    """Verifies and deduplicates webhook requests. Use its `answer` method as the handler of a `Receiver`.
+    """Verifies and deduplicates webhook requests. Use its `respond` method as the responder of a `Receiver`.
 
     `applied` maps each entity key to the `n` fields of the payloads that were processed. `refusal` returns the HTTP
     status with which to reject an event, or None to process the event.
@@ -26,7 +26,7 @@ class Inbox:
     refusal: Callable[[outbox.Event], int | None] = lambda _: None
     applied: defaultdict[str | None, list[int]] = field(default_factory=lambda: defaultdict(list))
 
-    async def answer(self, arrival: Arrival) -> web.StreamResponse:
+    async def respond(self, arrival: Arrival) -> web.StreamResponse:
         event = outbox.verify(arrival.headers, arrival.body, self.secrets)
         if status := self.refusal(event):
             return web.Response(status=status)

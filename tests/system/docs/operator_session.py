@@ -25,10 +25,10 @@ SELECT bool_and(status = 'dead' OR status = 'pending' AND attempts >= %s AND run
 def reject_negative(number: int) -> Responder:
     """Returns a handler that responds to an amount of -1 with the status `number`, and accepts all other jobs."""
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=number if b"-1" in arrival.body else 204)
 
-    return answer
+    return respond
 
 
 @dataclass

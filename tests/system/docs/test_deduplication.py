@@ -55,8 +55,8 @@ def test_concurrent_duplicate_requests_are_processed_once(
             return receive(connection, key, b"10", credit)
 
     with ThreadPoolExecutor(8) as copies:
-        answers = list(copies.map(copy, ["key-1", "key-2"] * 4))
-    assert answers == [200] * 8
+        statuses = list(copies.map(copy, ["key-1", "key-2"] * 4))
+    assert statuses == [200] * 8
     assert balance(receiver) == 20
 
 
@@ -95,17 +95,17 @@ def _until_one_waits(connection: psycopg.Connection[Any]) -> None:
 def test_duplicate_request_gets_409_after_the_lock_timeout(
     receiver: psycopg.Connection[Any], receive: Receive, new_database: str
 ) -> None:
-    answers = []
+    statuses = []
     impatient: dict[str, Any] = {}
     exec(snippet(PAGE, "python").replace("'5s'", "'50ms'"), impatient)  # noqa: S102
 
     def effect(connection: psycopg.Connection[Any], body: bytes) -> None:
         with psycopg.connect(new_database, autocommit=True) as second:
-            answers.append(impatient["receive"](second, "key-1", body, credit))
+            statuses.append(impatient["receive"](second, "key-1", body, credit))
         credit(connection, body)
 
-    answers.append(receive(receiver, "key-1", b"10", effect))
-    assert answers == [409, 200]
+    statuses.append(receive(receiver, "key-1", b"10", effect))
+    assert statuses == [409, 200]
     assert balance(receiver) == 10
 
 

@@ -14,7 +14,7 @@ REPLAY = "docs/operate/replay.md"
 @pytest.fixture
 async def it(installation, connection, receiver):
     found = await create_session(installation, connection, receiver)
-    receiver.answer = reject_negative(422)
+    receiver.responder = reject_negative(422)
     await found.start()
     return found
 
@@ -28,7 +28,7 @@ async def test_documented_commands_find_a_failing_job_pause_delivery_and_retry_t
         ("resume",),
         ("pause",),
     ]
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.follow(JOBS, "retry")
     await it.reach("done")
 
@@ -74,6 +74,6 @@ async def test_documented_commands_explain_discard_and_redrive_dead_letters(it):
     assert ["422 Unprocessable" in each for each in await it.follow(DEAD, "why")] == [True] * 3
     await it.follow(DEAD, "discard")
     await it.reach("discarded", "dead", "done")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.follow(DEAD, "redrive")
     await it.reach("discarded", "done", "done")

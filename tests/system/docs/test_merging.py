@@ -180,10 +180,10 @@ async def test_job_resent_after_the_merge_is_processed_twice_only_if_its_key_cha
     relays: Relays, receiver, inbox: Inbox, before: str, after: str, effects: list[int]
 ):
     async def lose_the_response(arrival: Arrival) -> web.StreamResponse:
-        answer = await inbox.answer(arrival)
-        return answer if "Relay-Database" in arrival.headers else web.Response(status=504)
+        response = await inbox.respond(arrival)
+        return response if "Relay-Database" in arrival.headers else web.Response(status=504)
 
-    receiver.answer = lose_the_response
+    receiver.responder = lose_the_response
     north = relays.connections["north"]
     await relays.deploy_old("north", key_suffix=before, retry={"max_attempts": 1000})
     old = await relays.old["north"].start()

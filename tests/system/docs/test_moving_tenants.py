@@ -148,11 +148,11 @@ async def test_tenant_move_waits_for_an_in_flight_job_which_fails_but_is_process
     may_end = asyncio.Event()
 
     async def fail_after_the_effect(arrival: Arrival) -> web.StreamResponse:
-        answer = await inbox.answer(arrival)
+        response = await inbox.respond(arrival)
         await may_end.wait()
-        return web.Response(status=500) if arrival.headers["Relay-Database"] == "north" else answer
+        return web.Response(status=500) if arrival.headers["Relay-Database"] == "north" else response
 
-    receiver.answer = fail_after_the_effect
+    receiver.responder = fail_after_the_effect
     for number in (1, 2):
         await insert(north, "acme", number, "order")
     await shards.relay.start()
@@ -213,11 +213,11 @@ async def test_moved_endpoint_keeps_its_secret_state_jobs_and_sequence_order(sha
     await shards.drained()
     assert inbox.applied == {"invoice": [1, 2, 3]}
 
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     await until(south, RETRYING, await insert(south, "acme", 4, "invoice", "invoice.sent"))
     await shards.move("south", "north")
     await insert(north, "acme", 5, "invoice", "invoice.sent")
-    receiver.answer = inbox.answer
+    receiver.responder = inbox.respond
     await shards.drained()
     assert inbox.applied == {"invoice": [1, 2, 3, 4, 5]}
     assert {(each.path, each.headers.get("Relay-Database")) for each in receiver.arrivals} == {("/acme", None)}

@@ -51,8 +51,8 @@ def _javascript(tmp_path: Path) -> Verified:
             ["node", "--input-type=module", "--eval", program],
             input=given, capture_output=True, check=True, text=True, timeout=60,
         )  # fmt: skip
-        answer: bool = json.loads(done.stdout)
-        return answer
+        is_valid: bool = json.loads(done.stdout)
+        return is_valid
 
     return verified
 

@@ -37,11 +37,11 @@ async def _hanging(it):
     """Makes the receiver hang. The requests are released after the test, so that the receiver can shut down."""
     ended = asyncio.Event()
 
-    async def answer(arrival):
+    async def respond(arrival):
         await ended.wait()
         return await accept(arrival)
 
-    it.receiver.answer = answer
+    it.receiver.responder = respond
     yield
     ended.set()
 
@@ -77,7 +77,7 @@ async def test_runbook_symptom_commands_print_their_documented_output(it):
     endpoints = SECTION | {"deadline_s": 15}
     it.configure(endpoints=endpoints)
     await it.type("relay migrate")
-    it.receiver.answer = status(503)
+    it.receiver.responder = status(503)
     await it.start(endpoints=endpoints)
     stuck, _ = await it.insert("order-42"), await it.insert("order-42")
     await it.insert(topic="invoice.sent")
@@ -115,13 +115,13 @@ async def test_runbook_diagnoses_and_fixes_a_hanging_receiver(it):
     it.configure()  # restore the default deadline, because the delivery may take longer than 1 s
     replica.signal(signal.SIGHUP)
     await replica.event("configuration_read")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.follow(PAGE, "hang repair")
     await it.reach("done")
 
 
 async def test_runbook_unblocks_an_entity_by_canceling_a_job_that_keeps_getting_400(it):
-    it.receiver.answer = reject_negative(400)
+    it.receiver.responder = reject_negative(400)
     await it.start()
     refused, _ = await it.insert("order-42", -1), await it.insert("order-42")
     await it.fail(refused)
@@ -132,13 +132,13 @@ async def test_runbook_unblocks_an_entity_by_canceling_a_job_that_keeps_getting_
 
 
 async def test_runbook_diagnoses_and_fixes_a_receiver_that_rejects_every_job(it):
-    it.receiver.answer = status(422)
+    it.receiver.responder = status(422)
     await it.start()
     await it.fail(await it.insert(), attempts=12)
     await it.fail(await it.insert())
     await it.reach("dead", "pending")
     await diagnose(it, "refusal")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.follow(PAGE, "refusal repair")
     await it.reach("done", "done")
 

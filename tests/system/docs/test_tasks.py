@@ -106,7 +106,7 @@ class Shop:
     async def delivered(self) -> list[Arrival]:
         """Waits until all jobs are done or discarded, and returns the requests that the receiver accepted."""
         await until(self.connection, FINISHED)
-        return [each for each in self.receiver.answered if (each.status or 0) < 300]
+        return [each for each in self.receiver.completed if (each.status or 0) < 300]
 
     async def reloaded(self, change: str) -> None:
         """Runs a shell command, and waits until the replica has automatically reloaded its configuration."""
@@ -147,7 +147,7 @@ async def shop(deployed: Shop) -> Shop:
     await deployed.connection.execute("DELETE FROM outbox.job; DROP TABLE IF EXISTS orders, received, payment")
     await deployed.produce(snippet(PRODUCE, "table"))
     await deployed.produce("INSERT INTO orders VALUES (42, 'new'), (43, 'new')")
-    deployed.receiver.answer = accept
+    deployed.receiver.responder = accept
     deployed.receiver.arrivals.clear()
     return deployed
 
@@ -245,10 +245,10 @@ async def test_example_receiver_verifies_signatures_and_processes_a_duplicate_on
     await shop.connection.execute(snippet(RECEIVE, "tables").encode())
     with psycopg.connect(shop.installation.dsn, autocommit=True) as own:
 
-        async def answer(arrival: Arrival) -> web.StreamResponse:
+        async def respond(arrival: Arrival) -> web.StreamResponse:
             return web.Response(status=page["receive"](own, arrival.headers, arrival.body, SECRET))
 
-        shop.receiver.answer = answer
+        shop.receiver.responder = respond
         await shop.insert()
         [arrival] = await shop.delivered()
         assert page["receive"](own, arrival.headers, arrival.body, SECRET) == 204
@@ -273,16 +273,16 @@ async def test_documented_commands_find_a_job_by_its_entity_key(shop: Shop) -> N
 
 async def test_documented_retry_commands_override_a_one_hour_retry_after_header(shop: Shop) -> None:
     # Retry-After delays both the destination and the job for an hour, so both documented commands are needed.
-    shop.receiver.answer = status(503, **{"Retry-After": "3600"})
+    shop.receiver.responder = status(503, **{"Retry-After": "3600"})
     job = await shop.insert()
     await shop.failed(job)
-    shop.receiver.answer = accept
+    shop.receiver.responder = accept
     await shop.type(re.sub(" +#.*", "", snippet("docs/operate/jobs.md", "retry")))
     assert [each.sequence for each in await shop.delivered()] == [job]
 
 
 async def test_job_rejected_with_422_is_not_dead_and_canceling_it_unblocks_its_entity(shop: Shop) -> None:
-    shop.receiver.answer = status(422)
+    shop.receiver.responder = status(422)
     bad, behind = await shop.insert(), await shop.insert()
     await shop.failed(bad)
     # Postpone the retry so that it cannot start during the commands, which skip running jobs.
@@ -292,7 +292,7 @@ async def test_job_rejected_with_422_is_not_dead_and_canceling_it_unblocks_its_e
     async def reject_one(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=422 if arrival.sequence == bad else 204)
 
-    shop.receiver.answer = reject_one
+    shop.receiver.responder = reject_one
     search, cancel = snippet(OPERATE, "cancel").splitlines()
     assert "order-42" in await shop.type(search)
     await shop.type(cancel, bad)
@@ -300,11 +300,11 @@ async def test_job_rejected_with_422_is_not_dead_and_canceling_it_unblocks_its_e
 
 
 async def test_dead_letter_appears_in_status_and_is_redriven_before_the_jobs_it_blocks(shop: Shop) -> None:
-    shop.receiver.answer = status(500)
+    shop.receiver.responder = status(500)
     dead, behind = await shop.insert(max_attempts=1), await shop.insert()
     await shop.failed(dead)
     assert "dead_letters" in await shop.type(snippet(OPERATE, "status"))
-    shop.receiver.answer = accept
+    shop.receiver.responder = accept
     assert "order-42" in await shop.type(snippet(OPERATE, "redrive"))
     assert [each.sequence for each in await shop.delivered()] == [dead, behind]
 

@@ -1,4 +1,4 @@
-"""A replica whose DNS answers the test controls, and which can connect only to the test's own servers."""
+"""A replica whose DNS records the test controls, and which can connect only to the test's own servers."""
 
 import contextlib
 import json
@@ -40,7 +40,7 @@ class GuardedReplica:
     connection: Connection
     folder: Path
 
-    def answer(self, names: Mapping[str, Sequence[str]]) -> None:
+    def set_dns_records(self, names: Mapping[str, Sequence[str]]) -> None:
         """Makes these host names resolve to these addresses from now on."""
         unfinished = self.folder / "names.new"
         unfinished.write_text(
@@ -85,7 +85,7 @@ async def guarded_replica(
     async with await AsyncConnection.connect(installation.dsn, autocommit=True) as connection:
         (folder / "ports.json").write_text(json.dumps([*ports, connection.info.port]))
         found = GuardedReplica(connection, folder)
-        found.answer({})
+        found.set_dns_records({})
         with closed_port() as port:
             installation.environment |= {"ENDPOINT_KEY": KEY, network_guard.SETTINGS_VARIABLE: str(folder)}
             endpoints = {**{key: SECTION[key] for key in SECTION if key != "egress"}, **section}

@@ -22,17 +22,17 @@ FAILING = """UPDATE outbox.endpoint
 
 
 def failing_with(number):
-    async def answer(arrival):
+    async def respond(arrival):
         return web.Response(status=204 if numbers([arrival]) == [GOOD] else number)
 
-    return answer
+    return respond
 
 
-@pytest.mark.parametrize("answer", [500, 404])
-async def test_good_job_between_poison_jobs_is_delivered(installation, connection, receiver, answer):
+@pytest.mark.parametrize("status_code", [500, 404])
+async def test_good_job_between_poison_jobs_is_delivered(installation, connection, receiver, status_code):
     await enable(installation, SLOW_RETRIES)
     await add(connection, "acme", receiver.url())
-    receiver.answer = failing_with(answer)
+    receiver.responder = failing_with(status_code)
     jobs = [await insert(connection, "acme", number) for number in [*range(25), GOOD, *range(25, 50)]]
     await installation.start_two()
 
@@ -57,7 +57,7 @@ async def test_endpoint_failing_for_an_hour_gets_only_probe_requests_alternating
     installation, connection, receiver
 ):
     await enable(installation, {**SLOW_RETRIES, "probe_cap_s": 0.05})
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     first = await installation.start()
     await add(connection, "acme", receiver.url())
     await until(connection, SEALED)

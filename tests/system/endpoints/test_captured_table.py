@@ -35,7 +35,7 @@ async def test_documented_capture_statement_produces_ordered_signed_events(insta
     async def fail_once(arrival):
         return await (status(503) if len(receiver.arrivals) == 1 else accept)(arrival)
 
-    receiver.answer = fail_once
+    receiver.responder = fail_once
     installation.configure({"search": {"url": receiver.url(), "topics": ["orders.*"]}})
     await installation.succeed("sync")
     await installation.start()

@@ -63,11 +63,11 @@ async def test_next_job_of_an_entity_waits_until_its_paused_endpoint_is_resumed(
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
     paused = asyncio.Event()
 
-    async def answer(arrival):
+    async def respond(arrival):
         await paused.wait()
         return await accept(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     await installation.start()
     await receiver.wait_arrived(1)
     await set_state(connection, "acme", name, "paused")
@@ -160,12 +160,12 @@ async def test_tenant_with_hanging_endpoints_stays_within_its_limit_and_blocks_n
     await enable(installation, {"max_in_flight_per_tenant": 6}, replica={"connection_budget": 32})
     never = asyncio.Event()
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.path == "/hangs":
             await never.wait()
         return web.Response(status=204)
 
-    receiver.answer = answer
+    receiver.responder = respond
     for _ in range(20):
         await add(connection, "acme", receiver.url("/hangs"))
     await add(connection, "globex", receiver.url("/answers"))

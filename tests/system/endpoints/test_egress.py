@@ -79,7 +79,7 @@ async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Serv
 @pytest.fixture
 def servers(shared: Servers) -> Servers:
     """The shared servers, with the requests of earlier tests cleared."""
-    shared.hook.answer = accept
+    shared.hook.responder = accept
     shared.hook.arrivals.clear()
     shared.other.arrivals.clear()
     return shared
@@ -130,11 +130,11 @@ async def assert_rebinding_is_refused(
     replica: GuardedReplica, servers: Servers, before: str, addresses: list[str]
 ) -> None:
     names = {f"name-{number}.test": [address] for number, address in enumerate(addresses)} | {"all.test": addresses}
-    replica.answer(dict.fromkeys(names, (before,)))
+    replica.set_dns_records(dict.fromkeys(names, (before,)))
     for name in names:
         await replica.add(name, f"http://{name}:{servers.hook.port}/hook")
     await replica.sealed()
-    replica.answer(names)
+    replica.set_dns_records(names)
     assert await replica.send(*names) == dict.fromkeys(names, "egress")
     assert (replica.stopped(), servers.hook.arrivals) == ([], [])
     shown = await value(replica.connection, SHOWN, list(names), list(names))
@@ -181,11 +181,11 @@ async def test_endpoint_host_is_checked_again_when_its_dns_changes_after_a_deliv
         response.force_close()
         return response
 
-    servers.hook.answer = slowly_and_close
-    wide.answer({"moving.test": ["127.0.0.1"]})
+    servers.hook.responder = slowly_and_close
+    wide.set_dns_records({"moving.test": ["127.0.0.1"]})
     await wide.add("moving", f"http://moving.test:{servers.hook.port}/hook")
     assert await wide.send("moving") == {"moving": "done"}
-    wide.answer({"moving.test": ["0.0.0.0"]})
+    wide.set_dns_records({"moving.test": ["0.0.0.0"]})
 
     async def refusal() -> dict[str, str] | None:
         outcome = await wide.send("moving")
@@ -227,7 +227,7 @@ async def test_endpoint_does_not_inherit_the_client_certificate_from_defaults(
 
 @pytest.mark.parametrize("code", [301, 302, 303, 307, 308])
 async def test_redirect_from_an_endpoint_is_not_followed(wide: GuardedReplica, servers: Servers, code: int) -> None:
-    servers.hook.answer = status(code, Location=servers.other.url())
+    servers.hook.responder = status(code, Location=servers.other.url())
     await wide.add(str(code), servers.hook.url())
     assert await wide.send(str(code)) != {str(code): "done"}
     assert (len(servers.hook.arrivals), servers.other.arrivals) == (1, [])

@@ -16,16 +16,18 @@ WHY = "SELECT state_why FROM outbox.endpoint"
 PROBING = "SELECT probing FROM outbox.endpoint"
 
 
-@pytest.mark.parametrize("answer", [500, 404])
-async def test_endpoint_outage_longer_than_the_retry_schedule_loses_no_job(installation, connection, receiver, answer):
+@pytest.mark.parametrize("status_code", [500, 404])
+async def test_endpoint_outage_longer_than_the_retry_schedule_loses_no_job(
+    installation, connection, receiver, status_code
+):
     await enable(installation, {"probe_cap_s": 0.05, "retry": {"base_s": 0.01, "factor": 1, "cap_s": 0.01}})
     await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
-    receiver.answer = status(answer)
+    receiver.responder = status(status_code)
     await installation.start_two()
     await receiver.wait_for(25)
 
-    receiver.answer = accept
+    receiver.responder = accept
 
     await wait_for_status(connection, jobs[-1], "done")
     assert numbers(each for each in receiver.arrivals if each.status == 204) == [0, 1, 2]
@@ -39,7 +41,7 @@ async def test_rejected_endpoint_job_becomes_dead_and_the_entitys_next_job_is_de
     await connection.execute(SUBSCRIBE)
     await add(connection, "acme", receiver.url())
     refused, later = [await insert(connection, "acme", number, "order-1") for number in range(2)]
-    receiver.answer = lambda arrival: status(422 if numbers([arrival]) == [0] else 204)(arrival)
+    receiver.responder = lambda arrival: status(422 if numbers([arrival]) == [0] else 204)(arrival)
     await installation.start()
 
     await wait_for_status(connection, later, "done")
@@ -54,7 +56,9 @@ async def test_endpoints_retry_after_header_is_still_honored_after_a_replica_res
     await enable(installation)
     await add(connection, "acme", receiver.url("/busy"))
     await add(connection, "globex", receiver.url("/free"))
-    receiver.answer = lambda arrival: (status(429, Retry_After="3600") if arrival.path == "/busy" else accept)(arrival)
+    receiver.responder = lambda arrival: (status(429, Retry_After="3600") if arrival.path == "/busy" else accept)(
+        arrival
+    )
     first = await installation.start()
     await insert(connection, "acme")
     await until(connection, "SELECT bool_or(probe_at > now() + interval '59 min') FROM outbox.endpoint")
@@ -75,13 +79,13 @@ async def test_410_disables_the_endpoint_and_reenabling_it_sends_the_kept_jobs_i
     name = await add(connection, "acme", receiver.url())
     for number in range(3):
         last = await insert(connection, "acme", number, "order-1")
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' AND state_by = 'relay' FROM outbox.endpoint")
     assert parse_disabled_code(await value(connection, WHY)) is DisabledCode.GONE
     await wait_for_status(connection, await insert(connection, "acme", 99), "discarded", "no subscriber")
 
-    receiver.answer = accept
+    receiver.responder = accept
     await set_state(connection, "acme", name, "active")
 
     await wait_for_status(connection, last, "done")
@@ -94,7 +98,7 @@ async def test_job_that_got_a_410_is_not_delayed_by_the_retry_backoff(installati
     await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme", 0, "order-1")
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
     assert await value(connection, "SELECT run_at < now() + interval '10 s' FROM outbox.job WHERE status = 'pending'")
@@ -105,14 +109,14 @@ async def test_endpoint_with_collect_disabled_s_misses_no_jobs_after_a_410(insta
     await connection.execute(SUBSCRIBE)
     name = await add(connection, "acme", receiver.url())
     await insert(connection, "acme", 0, "order-1")
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
     collected = await insert(connection, "acme", 1, "order-1")
     [(_, event)] = await rows(connection, EVENTS)
     assert await value(connection, "SELECT collects_until = %s FROM outbox.endpoint", event["data"]["collects_until"])
 
-    receiver.answer = accept
+    receiver.responder = accept
     await set_state(connection, "acme", name, "active")
 
     await wait_for_status(connection, collected, "done")
@@ -126,12 +130,12 @@ async def test_application_receives_endpoint_failing_disabled_and_recovered_even
     await connection.execute(SUBSCRIBE)
     name = await add(connection, "acme", receiver.url())
     job = await insert(connection, "acme")
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     replica = await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
     assert parse_disabled_code(await value(connection, WHY)) is DisabledCode.FAILED_TOO_LONG
 
-    receiver.answer = accept
+    receiver.responder = accept
     await set_state(connection, "acme", name, "active")
     await wait_for_status(connection, job, "done")
 
@@ -145,7 +149,7 @@ async def test_relay_downtime_does_not_count_toward_disabling_an_endpoint(instal
     await enable(installation, {"probe_cap_s": 0.05})
     await add(connection, "acme", receiver.url())
     await insert(connection, "acme")
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     first = await installation.start()
     await until(connection, PROBING)
     await first.stop()
@@ -180,7 +184,7 @@ async def test_status_and_endpoint_list_report_a_failing_endpoint(installation, 
     await enable(installation)
     await add(connection, "acme", receiver.url("/broken"))
     await add(connection, "globex", receiver.url())
-    receiver.answer = lambda arrival: (status(503) if arrival.path == "/broken" else accept)(arrival)
+    receiver.responder = lambda arrival: (status(503) if arrival.path == "/broken" else accept)(arrival)
     for tenant in ("acme", "globex"):
         await insert(connection, tenant)
     await installation.start()

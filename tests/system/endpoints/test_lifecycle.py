@@ -29,8 +29,8 @@ async def started(installation):
     replica = await installation.start()
     await replica.event("web_started")
 
-    async def succeeds(answer):
-        assert answer.status_code == 200, await answer.aread()
+    async def succeeds(response):
+        assert response.status_code == 200, await response.aread()
 
     return httpx.AsyncClient(
         base_url=f"http://127.0.0.1:{port}/admin/api/v1/tenants/a%2Fcme/",

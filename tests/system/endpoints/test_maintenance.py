@@ -17,11 +17,11 @@ async def blocked_by_a_dead_job(installation, connection, receiver) -> tuple[str
     await enable(installation, {"retry": {"max_attempts": 1}}, retention=OFTEN)
     name = await add(connection, "acme", receiver.url(), on_dead="block")
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     await installation.start()
     await wait_for_status(connection, jobs[0], "dead")
     await wait_for_status(connection, jobs[2], "blocked")
-    receiver.answer = accept
+    receiver.responder = accept
     return name, jobs[2]
 
 

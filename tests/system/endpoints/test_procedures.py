@@ -62,7 +62,7 @@ async def test_job_discarded_for_a_removed_topic_can_be_resent_once_the_topic_is
 async def test_documented_steps_to_turn_off_endpoints_leave_no_unfinished_job(installation, connection, receiver):
     await enable(installation, {"retry": {"base_s": 3600, **NO_EARLY_TRIES}})
     name = await add(connection, "acme", receiver.url())
-    receiver.answer = status(400)
+    receiver.responder = status(400)
     await insert(connection, "acme", 0)
     await connection.execute(
         "INSERT INTO outbox.job (tenant, topic, payload, max_attempts) VALUES ('acme', 'order.paid', '{}', 1)"

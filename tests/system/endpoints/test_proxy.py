@@ -138,11 +138,11 @@ async def test_test_deliveries_from_the_api_portal_and_cli_all_use_the_proxy(
         form = dict(re.findall(r'type="hidden" name="(.+?)" value="(.+?)"', (await client.get(page)).text))
 
         async def try_each():
-            answers = await call(f"endpoints/{name}/test"), await client.post(page, data=form, follow_redirects=True)
+            responses = await call(f"endpoints/{name}/test"), await client.post(page, data=form, follow_redirects=True)
             done = await installation.command("endpoint", "test", name)
-            told = " ".join([*(each.text for each in answers), done.output, done.error])
+            told = " ".join([*(each.text for each in responses), done.output, done.error])
             assert not re.search(rf"(?i)proxy|:{proxy.port}|{PASSWORD}", told)
-            return [*(each.status_code for each in answers), done.code]
+            return [*(each.status_code for each in responses), done.code]
 
         assert await try_each() == [200, 200, 0]
         assert proxy.asked.count(f"127.0.0.1:{receiver.port}") == len(receiver.arrivals) == 3
@@ -160,10 +160,10 @@ async def test_test_deliveries_from_the_api_portal_and_cli_all_use_the_proxy(
 @pytest.mark.usefixtures("proxy")
 async def test_n8n_startup_response_is_retried_through_the_proxy(installation, connection, receiver, section):
     async def start_up(_arrival):
-        receiver.answer = accept
+        receiver.responder = accept
         return web.Response(text="n8n is starting up. Please wait")
 
-    receiver.answer = start_up
+    receiver.responder = start_up
     await enable(installation, section | {"retry": {"base_s": 0.3}})
     await add(connection, "acme", receiver.url())
     await installation.start()

@@ -22,12 +22,12 @@ def hold_acme(receiver):
     """Makes acme's requests wait until the returned event is set."""
     released = asyncio.Event()
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.path == "/acme":
             await released.wait()
         return await accept(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     return released
 
 
@@ -58,7 +58,7 @@ async def test_receiver_that_rejects_duplicates_gets_the_next_new_event(installa
     await insert(connection, "acme", 0, "order-1")
     replica = await installation.start()
     await until(connection, ALL_DONE)
-    receiver.answer = lambda arrival: (status(409) if "Relay-Redrive" in arrival.headers else accept)(arrival)
+    receiver.responder = lambda arrival: (status(409) if "Relay-Redrive" in arrival.headers else accept)(arrival)
 
     await resend(installation, name)
     await insert(connection, "acme", 1, "order-1")
@@ -74,7 +74,7 @@ async def test_endpoint_is_not_failing_after_a_refused_resend(installation, conn
     await insert(connection, "acme", 0, "order-1")
     replica = await installation.start()
     await until(connection, ALL_DONE)
-    receiver.answer = status(409)
+    receiver.responder = status(409)
     await resend(installation, name)
     await replica.event("resend_refused")
     assert await value(connection, "SELECT failing_since FROM outbox.endpoint") is None

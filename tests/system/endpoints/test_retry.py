@@ -23,10 +23,10 @@ async def test_endpoint_retry_command_or_url_change_ends_a_retry_after_delay_and
     await enable(installation, SLOW)
     name = await add(connection, "acme", receiver.url())
     jobs = [await insert(connection, "acme", number, "order-1") for number in range(3)]
-    receiver.answer = HUGE_RETRY_AFTER
+    receiver.responder = HUGE_RETRY_AFTER
     await installation.start()
     await until(connection, WAITS, jobs[0])
-    receiver.answer = accept
+    receiver.responder = accept
 
     if how == "sql":
         await connection.execute(CHANGE_URL, (name, receiver.url("/new")))
@@ -42,21 +42,21 @@ async def test_late_retry_after_header_from_the_old_url_does_not_delay_jobs_for_
     installation, connection, receiver
 ):
     await enable(installation, SLOW)
-    name, may_answer = await add(connection, "acme", receiver.url("/old")), asyncio.Event()
+    name, may_respond = await add(connection, "acme", receiver.url("/old")), asyncio.Event()
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.path == "/new":
             return await accept(arrival)
-        await may_answer.wait()
+        await may_respond.wait()
         return await HUGE_RETRY_AFTER(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     await installation.start()
     first = await insert(connection, "acme")
     await receiver.wait_arrived(1)
     await connection.execute(CHANGE_URL, (name, receiver.url("/new")))
     await wait_for_status(connection, await insert(connection, "acme"), "done")
-    may_answer.set()
+    may_respond.set()
     await until(connection, WAITS, first)
 
     await wait_for_status(connection, await insert(connection, "acme"), "done")
@@ -67,26 +67,26 @@ async def test_endpoint_retry_command_ends_a_retry_after_delay_that_is_not_store
 ):
     """An in-flight request keeps the replica's queue alive, and a row lock keeps the Retry-After from being stored."""
     await enable(installation, SLOW)
-    name, may_answer = await add(connection, "acme", receiver.url()), [asyncio.Event(), asyncio.Event()]
+    name, may_respond = await add(connection, "acme", receiver.url()), [asyncio.Event(), asyncio.Event()]
 
-    async def answer(arrival):
+    async def respond(arrival):
         [number] = numbers([arrival])
-        await may_answer[number].wait()
+        await may_respond[number].wait()
         return await (accept if number else HUGE_RETRY_AFTER)(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     refused, _ = [await insert(connection, "acme", number) for number in range(2)]
     await installation.start()
     await receiver.wait_arrived(2)
     async with connection.transaction():
         await connection.execute("SELECT FROM outbox.endpoint FOR UPDATE")
-        may_answer[0].set()
+        may_respond[0].set()
         await until(connection, WAITS, refused)
-    receiver.answer = accept
+    receiver.responder = accept
 
     await installation.succeed("endpoint", "retry", name)
     await until(connection, "SELECT run_at <= now() FROM outbox.job WHERE id = %s", refused)
-    may_answer[1].set()
+    may_respond[1].set()
 
     await wait_for_status(connection, refused, "done")
     assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 1
@@ -96,11 +96,11 @@ async def test_job_retry_command_ends_an_endpoints_retry_after_delay(installatio
     await enable(installation, SLOW)
     await add(connection, "acme", receiver.url())
     refused = await insert(connection, "acme")
-    receiver.answer = HUGE_RETRY_AFTER
+    receiver.responder = HUGE_RETRY_AFTER
     await installation.start()
     await until(connection, WAITS, refused)
     later = await insert(connection, "acme", 1)
-    receiver.answer = accept
+    receiver.responder = accept
 
     await installation.succeed("job", "retry", "--tenant", "acme", "--yes")
 

@@ -44,7 +44,7 @@ class Traffic:
 async def run_traffic(dsn: str, traffic: Traffic, tenants: Sequence[str]) -> AsyncIterator[None]:
     """Inserts jobs for the tenants round-robin, as fast as they are delivered. On exit, waits for all to arrive."""
     receiver, stopping = traffic.receiver, False
-    receiver.answer = traffic.verify
+    receiver.responder = traffic.verify
 
     async def produce() -> None:
         async with await AsyncConnection.connect(dsn, autocommit=True) as connection:

@@ -149,8 +149,8 @@ class FindingsHarness:
         return (await self._client.get(f"/admin{path}")).raise_for_status().text
 
     async def api(self, path):
-        answer = await self._client.get(f"/admin/api/v1{path}", headers={"Authorization": f"Bearer {TOKEN}"})
-        return answer.raise_for_status().json()
+        response = await self._client.get(f"/admin/api/v1{path}", headers={"Authorization": f"Bearer {TOKEN}"})
+        return response.raise_for_status().json()
 
     async def _pages(self, *, of_one):
         found = {}

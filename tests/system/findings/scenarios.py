@@ -62,21 +62,21 @@ def scenario(state, *codes, modes=MODES, of_one=MODES, checked=0):
 def refusing(key, number):
     """Returns a handler that responds with status `number` to the job with this idempotency key, and otherwise 204."""
 
-    async def answer(arrival):
+    async def respond(arrival):
         return web.Response(status=number if arrival.key == key else 204)
 
-    return answer
+    return respond
 
 
 @scenario("pending", "destination_failing")
 async def wrong_secret_and_one_job_whose_retry_is_hours_away(it):
-    it.receiver.answer = status(401)
+    it.receiver.responder = status(401)
     await it.start()
     await it.insert()
     finding = yield
     assert (finding["subject"], finding["level"], bool(finding["since"])) == ("shop", "critical", True)
     assert ("401" in finding["cause"], finding["remedy"].index("secret") < 60) == (True, True)
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "ping", "job retry")
     await it.until(ALL_DONE)
 
@@ -95,7 +95,7 @@ async def receiver_is_down(it):
 
 @scenario("blocked", "jobs_failing")
 async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
-    it.receiver.answer = refusing("poison", 422)
+    it.receiver.responder = refusing("poison", 422)
     await it.start()
     await it.insert(entity_key="'a'", idempotency_key="'poison'")
     await it.insert(2, entity_key="'a'")
@@ -105,22 +105,22 @@ async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
     finding = yield
     assert finding["cause"].startswith("job 1 has failed 1 attempt (422 ")
     assert finding["cause"].endswith("with 2 jobs behind it")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "job show", "job retry")
     await it.until(ALL_DONE)
 
 
 @scenario("pending", "jobs_failing")
 async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
-    it.receiver.answer = status(422)
+    it.receiver.responder = status(422)
     await it.start({"failing_after_s": 0.1})
     await it.insert(2)
     await it.until("SELECT count(*) = 2 FROM outbox.attempt")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.insert()
     await it.until("SELECT count(*) = 1 FROM outbox.last_delivery WHERE destination = 'shop'")
     await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
-    it.receiver.answer = status(422)
+    it.receiver.responder = status(422)
     # Restart after each round. A stopping replica reports its attempts, and the new replica can learn about the earlier
     # successful delivery only from the database.
     for attempts in (4, 6):
@@ -129,17 +129,17 @@ async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
         await it.restart()
     finding = yield
     assert await it.sql("SELECT failing_since FROM outbox.destination") == [(None,)]
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "job show", "job retry")
     await it.until(ALL_DONE)
 
 
 @scenario("pending", "jobs_failing")
 async def one_topic_fails_while_others_arrive(it):
-    async def answer(arrival):
+    async def respond(arrival):
         return web.Response(status=500 if arrival.headers["Relay-Topic"] == "order.broken" else 204)
 
-    it.receiver.answer = answer
+    it.receiver.responder = respond
     await it.start()
     await it.insert(12, topic="'order.broken'")
     await it.until("SELECT count(*) >= 12 FROM outbox.attempt")
@@ -147,14 +147,14 @@ async def one_topic_fails_while_others_arrive(it):
     await it.insert()
     finding = yield
     assert finding["cause"].startswith("jobs with the topic order.broken are failing")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "job show", "job retry")
     await it.until(ALL_DONE)
 
 
 @scenario("dead", "dead_letters")
 async def dead_letter_blocks_its_entity(it):
-    it.receiver.answer = refusing("poison", 422)
+    it.receiver.responder = refusing("poison", 422)
     await it.start({"permanent_statuses": [422]})
     await it.insert(entity_key="'a'", idempotency_key="'poison'")
     await it.insert(entity_key="'a'")
@@ -162,14 +162,14 @@ async def dead_letter_blocks_its_entity(it):
     await it.insert()
     finding = yield
     assert finding["cause"].startswith("1 dead letter, blocking 1 entity (job 1: 422 ")
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "dead redrive")
     await it.until(ALL_DONE)
 
 
 @scenario("dead", "dead_letters", "destination_failing")
 async def only_job_is_dead_and_is_given_up(it):
-    it.receiver.answer = status(500)
+    it.receiver.responder = status(500)
     await it.start({"retry": {"max_attempts": 1}})
     await it.insert()
     await it.apply((yield), "dead discard")
@@ -183,10 +183,10 @@ async def a_start_page_takes_the_place_of_the_receiver(it):
     await it.start()
     await it.insert()
     await it.until(ALL_DONE)
-    it.receiver.answer = page
+    it.receiver.responder = page
     await it.insert(3)
     finding = yield
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "ping", "replay")
     await it.receiver.wait_until(
         lambda arrivals: {each.sequence for each in arrivals if each.status == 204} >= {2, 3, 4}
@@ -204,7 +204,7 @@ async def jobs_expire_behind_a_rate_limit(it):
 
 @scenario("pending", "destination_failing", modes=("several",))
 async def another_database_has_got_a_long_retry_after(it):
-    it.receiver.answer = status(429, **{"Retry-After": "3000"})
+    it.receiver.responder = status(429, **{"Retry-After": "3000"})
     await it.start()
     await run(it.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
     await it.receiver.wait_for(1)
@@ -213,7 +213,7 @@ async def another_database_has_got_a_long_retry_after(it):
     await it.insert()
     finding = yield
     assert "Retry-After" in finding["cause"]
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "resume")
     await it.until(ALL_DONE)
 
@@ -233,12 +233,12 @@ async def outcomes_cannot_be_written(it):
 
 
 @scenario("pending", "destination_paused")
-async def receiver_answers_410(it):
-    it.receiver.answer = status(410)
+async def receiver_returns_410(it):
+    it.receiver.responder = status(410)
     await it.start({"retry": {"base_s": 0.05}})
     await it.insert()
     finding = yield
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.apply(finding, "resume")
     await it.until(ALL_DONE)
 
@@ -411,7 +411,7 @@ async def synced_table_is_truncated(it):
         index.add(arrival.path.rpartition("/")[2])
         return web.Response(status=204)
 
-    it.receiver.answer = store
+    it.receiver.responder = store
     methods = {"order.*": "PUT", "order.deleted": "DELETE"}
     await it.start({"requests": {topic: {"method": each, "path": "/{entity_id}"} for topic, each in methods.items()}})
     await it.sql(f"{TABLE}; INSERT INTO orders VALUES ('stale'); TRUNCATE orders; INSERT INTO orders VALUES ('live')")
@@ -497,11 +497,11 @@ async def insert_for_tenants(it, **columns):
 
 @scenario("pending", "endpoints_failing")
 async def endpoints_of_many_tenants_fail(it):
-    it.receiver.answer = status(503)
+    it.receiver.responder = status(503)
     await with_endpoints(it, 5, it.receiver.url(), retry={**SECTION["retry"], "base_s": 2, "cap_s": 2})
     await insert_for_tenants(it)
     yield
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.until(ALL_DONE)
 
 

@@ -22,18 +22,18 @@ _NAMES = ("failing", "paused", "scheduled", "dying", "redriven", "replayed", "un
 async def test_job_show_command_reports_the_actual_reason_for_each_delay(installation, receiver, connection, seed):
     dice = random.Random(seed)
     failures = {"/failing": dice.randint(1, 3), "/dying": 1}
-    refusal, answers, seen = dice.choice([400, 404, 422, 500]), {}, Counter()
+    refusal, responses, seen = dice.choice([400, 404, 422, 500]), {}, Counter()
 
-    async def answer(arrival):
+    async def respond(arrival):
         seen[arrival.path] += 1
         code = refusal if seen[arrival.path] <= failures.get(arrival.path, 0) else 204
-        answers.setdefault(arrival.sequence, []).append((int(arrival.headers["Relay-Attempt"]), code))
+        responses.setdefault(arrival.sequence, []).append((int(arrival.headers["Relay-Attempt"]), code))
         return web.Response(status=code)
 
     async def insert(name, attempts=None, in_s=0):
         return await value(connection, _INSERT, name, attempts, in_s)
 
-    receiver.answer = answer
+    receiver.responder = respond
     installation.configure({name: {"url": receiver.url(f"/{name}")} for name in _NAMES})
     await installation.succeed("sync")
     await installation.succeed("pause", "paused", "--why", "maintenance")
@@ -58,7 +58,7 @@ async def test_job_show_command_reports_the_actual_reason_for_each_delay(install
     told = {}
     for name, job_id in ids.items():
         story = json.loads(await installation.succeed("job", "show", str(job_id), "--json"))["job"]["story"]
-        assert [(each["attempt"], each["status"]) for each in story["requests"]] == answers[job_id], name
+        assert [(each["attempt"], each["status"]) for each in story["requests"]] == responses[job_id], name
         assert sum(each["duration_s"] for each in story["waits"]) <= story["took_s"] + 1e-5, name
         # Ignore `unknown` waits: no replica ran at first, and a busy machine can delay any job.
         told[name] = [(each["reason"], each["job_id"]) for each in story["waits"] if each["reason"] != "unknown"]

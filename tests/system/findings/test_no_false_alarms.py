@@ -12,7 +12,7 @@ pytestmark = pytest.mark.parametrize("mode", long_except(MODES, "sleeping"))
 
 
 async def test_single_retry_and_jobs_waiting_on_a_scheduled_job_cause_no_finding(it):
-    it.receiver.answer = refusing("unlucky", 500)
+    it.receiver.responder = refusing("unlucky", 500)
     await it.start()
     await it.insert(5)
     await it.until(ALL_DONE)
@@ -42,7 +42,7 @@ async def test_rollout_that_adds_one_destination_and_retires_another_causes_no_f
 
 @pytest.mark.long
 async def test_canceling_the_only_failed_job_clears_the_finding_despite_a_scheduled_job(it):
-    it.receiver.answer = status(500)
+    it.receiver.responder = status(500)
     await it.start()
     await it.insert()
     await it.insert(run_at="now() + interval '7 d'")
@@ -53,7 +53,7 @@ async def test_canceling_the_only_failed_job_clears_the_finding_despite_a_schedu
 
 @pytest.mark.long
 async def test_outage_of_a_single_endpoint_causes_no_finding(it):
-    it.receiver.answer = status(500)
+    it.receiver.responder = status(500)
     await with_endpoints(it, 1, it.receiver.url(), retry={"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES})
     await insert_for_tenants(it)
     await it.until("SELECT failing_since IS NOT NULL FROM outbox.endpoint")

@@ -7,7 +7,7 @@ from tests.system.findings.scenarios import ALL_DONE
 
 
 async def test_failing_destination_logs_one_event_at_first_failure_and_one_at_recovery(it):
-    it.receiver.answer = status(401)
+    it.receiver.responder = status(401)
     await it.start()
     await it.insert()
     first = await it.replica.event("destination_failing")
@@ -20,7 +20,7 @@ async def test_failing_destination_logs_one_event_at_first_failure_and_one_at_re
     await it.insert(70)
     await it.until("SELECT count(*) = 71 FROM outbox.attempt")
 
-    it.receiver.answer = accept
+    it.receiver.responder = accept
     await it.succeeds("job", "retry", "--destination", "shop", "--yes")
     await it.until(ALL_DONE)
 
@@ -30,7 +30,7 @@ async def test_failing_destination_logs_one_event_at_first_failure_and_one_at_re
 
 
 async def test_dashboard_and_status_still_show_the_last_error_after_a_replica_restart(it):
-    it.receiver.answer = status(401)
+    it.receiver.responder = status(401)
     await it.start()
     await it.insert(23)
     await it.until("SELECT count(*) = 23 FROM outbox.attempt")

@@ -32,8 +32,8 @@ def test_passing_report_uses_plain_words_instead_of_json_keys(summary: Summary |
     ],
 )
 def test_report_labels_the_count_of_a_violated_guarantee_as_wrong(summary: Summary | tenants.Summary) -> None:
-    *lines, verdict = format_report(summary).splitlines()
-    assert verdict.startswith("A delivery guarantee was violated")
+    *lines, conclusion = format_report(summary).splitlines()
+    assert conclusion.startswith("A delivery guarantee was violated")
     assert [line.split()[-2] for line in lines if line.endswith("WRONG")] == ["77"]
 
 

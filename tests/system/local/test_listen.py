@@ -98,10 +98,10 @@ async def test_invalid_or_missing_signature_gets_401_with_an_explanation(
     listen: Listen, delivery: dict[str, Any], why: str
 ) -> None:
     listening = listen(secrets=(SECRET,))
-    answer = await listening.send(**delivery)
-    assert isinstance(answer, Response)
-    assert answer.status == 401
-    assert answer.body.decode().startswith(f"signature {why}")
+    response = await listening.send(**delivery)
+    assert isinstance(response, Response)
+    assert response.status == 401
+    assert response.body.decode().startswith(f"signature {why}")
     assert listening.requests[0].signature.startswith(why)
 
 
@@ -128,8 +128,8 @@ async def test_duplicate_and_out_of_order_requests_are_reported(
 
 async def test_retry_of_a_rejected_request_is_not_reported_as_a_duplicate(listen: Listen) -> None:
     listening = listen(refuse=b"19.990")
-    answers = [await listening.send(), await listening.send()]
-    assert [each.status for each in answers if isinstance(each, Response)] == [422, 422]
+    responses = [await listening.send(), await listening.send()]
+    assert [each.status for each in responses if isinstance(each, Response)] == [422, 422]
     assert [each.duplicate for each in listening.requests] == [False, False]
 
 
@@ -137,11 +137,11 @@ async def test_forwarding_passes_the_request_and_response_through_unchanged(list
     async def busy(_: Arrival) -> web.Response:
         return web.Response(status=503, headers={"Retry-After": "7"}, text="later")
 
-    receiver.answer = busy
+    receiver.responder = busy
     listening = listen(forward=urlsplit(receiver.url("")))
-    answer = await listening.send()
-    assert isinstance(answer, Response)
-    assert (answer.status, answer.headers["retry-after"], answer.body) == (503, "7", b"later")
+    response = await listening.send()
+    assert isinstance(response, Response)
+    assert (response.status, response.headers["retry-after"], response.body) == (503, "7", b"later")
     [arrival] = receiver.arrivals
     assert (arrival.path, arrival.body, arrival.key) == ("/hooks", JOB.body, JOB.idempotency_key)
     assert arrival.headers["webhook-signature"] == listening.requests[0].headers["webhook-signature"]
@@ -153,14 +153,14 @@ async def test_forwarded_response_is_printed_uncompressed(listen, receiver):
         response.enable_compression()
         return response
 
-    receiver.answer = compress_if_accepted
+    receiver.responder = compress_if_accepted
     listening = listen(forward=urlsplit(receiver.url("")))
     await listening.send(replace(JOB, headers={"Accept-Encoding": "gzip, deflate"}))
     assert "email is invalid" in listening.requests[0].as_text()
 
 
 async def test_duplicate_option_forwards_a_request_twice(listen: Listen, receiver: Receiver) -> None:
-    receiver.answer = status(200)
+    receiver.responder = status(200)
     listening = listen(forward=urlsplit(receiver.url("/own")), duplicate=1.0)
     await listening.send()
     assert [(each.path, each.key) for each in receiver.arrivals] == [("/own", JOB.idempotency_key)] * 2
@@ -168,15 +168,15 @@ async def test_duplicate_option_forwards_a_request_twice(listen: Listen, receive
 
 async def test_unreachable_forward_target_returns_502_with_its_address(listen: Listen) -> None:
     address = f"http://127.0.0.1:{free_port()}"
-    answer = await listen(forward=urlsplit(address)).send()
-    assert isinstance(answer, Response)
-    assert (answer.status, answer.body.decode()) == (502, f"no response from {address}: Connection refused")
+    response = await listen(forward=urlsplit(address)).send()
+    assert isinstance(response, Response)
+    assert (response.status, response.body.decode()) == (502, f"no response from {address}: Connection refused")
 
 
 async def test_fail_option_returns_500_with_an_explanation(listen: Listen) -> None:
-    answer = await listen(fail=1.0).send()
-    assert isinstance(answer, Response)
-    assert (answer.status, answer.body) == (500, b"injected by --fail")
+    response = await listen(fail=1.0).send()
+    assert isinstance(response, Response)
+    assert (response.status, response.body) == (500, b"injected by --fail")
 
 
 async def test_client_disconnect_before_the_response_is_reported(listen: Listen, receiver: Receiver) -> None:
@@ -185,7 +185,7 @@ async def test_client_disconnect_before_the_response_is_reported(listen: Listen,
         return web.Response()
 
     gone = asyncio.Event()
-    receiver.answer = late
+    receiver.responder = late
     listening = listen(forward=urlsplit(receiver.url()))
     sending = asyncio.create_task(listening.send())
     await receiver.wait_arrived(1)

@@ -98,7 +98,7 @@ async def test_unavailable_receiver_gets_only_probes_regardless_of_the_number_of
     if fault == "refused":
         shop = {**SHOP, "url": f"http://127.0.0.1:{free_port()}/"}
     else:
-        shop, sleepers.receiver.answer = SHOP, status(fault)
+        shop, sleepers.receiver.responder = SHOP, status(fault)
     await sleepers.configure(dsns, {"shop": shop}, database=mode, web={"metrics_databases": 1}, endpoints=None)
     for dsn in dsns.values():
         await insert(dsn)

@@ -36,7 +36,7 @@ async def address(postgres):
 
 
 async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
-    sleepers.receiver.answer = accept
+    sleepers.receiver.responder = accept
     sleepers.installation.environment["RELAY_WEB_WAKE_TOKEN"] = TOKEN
     sleepers.installation.configure(
         shop, database=MODES[mode], databases=named_databases({"first": dsn, "second": address.dsn(dsn)})

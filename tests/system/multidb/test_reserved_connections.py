@@ -94,11 +94,11 @@ async def test_three_databases_are_served_while_the_application_holds_82_connect
     await leave_free(application, own, 100 - 82 - 3)
     # Respond only once all three databases have sent a request, so that none can free connections for another.
 
-    async def answer(arrival):
+    async def respond(arrival):
         await receiver.wait_arrived(3)
         return await accept(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
 
     if mode == "until idle":
         done = await installation.command("run", "--until-idle")

@@ -92,7 +92,7 @@ async def replica(
 @pytest.fixture
 def held(receiver: Receiver) -> Held:
     """The receiver's handler, which holds requests until the test releases them."""
-    receiver.answer = held = Held()
+    receiver.responder = held = Held()
     return held
 
 
@@ -127,7 +127,7 @@ async def test_postgres_crash_loses_no_job_that_was_already_sent_to_the_receiver
         await crashed.wait()
         return web.Response(status=204)
 
-    receiver.answer = after_the_crash
+    receiver.responder = after_the_crash
     await crashing.pause_wal_writer()
     async with crashing.connect() as connection:
         await connection.execute("SET synchronous_commit = off")

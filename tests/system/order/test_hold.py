@@ -14,7 +14,7 @@ INSERT = (
 SPENT = "SELECT destination, sum(attempts), count(*) FILTER (WHERE attempts > 0) FROM outbox.job GROUP BY 1"
 
 
-async def answer(arrival: Arrival) -> web.StreamResponse:
+async def respond(arrival: Arrival) -> web.StreamResponse:
     """Returns 429 with Retry-After for /busy, 500 for /broken, and otherwise 204."""
     if arrival.path == "/busy":
         return web.Response(status=429, headers={"Retry-After": "600"})
@@ -24,7 +24,7 @@ async def answer(arrival: Arrival) -> web.StreamResponse:
 async def test_pause_open_breaker_and_retry_after_header_each_stop_deliveries_and_use_no_attempts(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    receiver.answer = answer
+    receiver.responder = respond
     # Failed jobs are not retried within this test.
     installation.configure(
         {

@@ -19,7 +19,7 @@ async def test_job_that_keeps_crashing_its_replica_eventually_becomes_a_dead_let
 ) -> None:
     """`max_attempts` is 2. The job gets a third attempt because the lease of its last attempt expired."""
     installation.configure({"shop": {"url": receiver.url(), "retry": {"max_attempts": 2}}})
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     killer, second = await jobs.add_many(2, "e", destination="shop")
     for attempt in (1, 2, 3):
         replica = await installation.start()
@@ -27,7 +27,7 @@ async def test_job_that_keeps_crashing_its_replica_eventually_becomes_a_dead_let
         replica.signal(signal.SIGKILL)
         await replica.ended()
         await jobs.change(killer, EXPIRED)
-    receiver.answer = accept
+    receiver.responder = accept
     replica = await installation.start()
     await replica.event("job_reclaimed", job=killer, status="dead")
     other_lane = await jobs.add("other", destination="shop")
@@ -43,10 +43,10 @@ async def test_shutdown_settles_finished_requests_and_releases_aborted_ones(
     finished = await jobs.add_many(2, "finished", destination="shop")
     cut_off = await jobs.add_many(2, "cut off", destination="shop")
     quick = ResponseBarrier()
-    receiver.answer = lambda arrival: (quick if arrival.sequence == finished[0] else never_respond)(arrival)
+    receiver.responder = lambda arrival: (quick if arrival.sequence == finished[0] else never_respond)(arrival)
     replica = await installation.start()
     await receiver.wait_arrived(2)
-    receiver.answer = accept
+    receiver.responder = accept
     await until(jobs.connection, "SELECT EXISTS (SELECT FROM outbox.replica)")
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", at_once=False)
@@ -64,7 +64,7 @@ async def test_frozen_replica_logs_lease_lost_and_its_late_result_changes_nothin
     installation: Installation, jobs: Jobs, receiver: Receiver
 ) -> None:
     shop = {"shop": {"url": receiver.url()}}
-    receiver.answer = hold = ResponseBarrier(first_attempt_of(1))
+    receiver.responder = hold = ResponseBarrier(first_attempt_of(1))
     # Disable the retention sweep: a replica frozen during a sweep would keep a lock on its own job.
     installation.configure(shop, retention={"sweep_s": 3600})
     sleeper = await installation.start("sleeper")

@@ -147,7 +147,7 @@ def apply(migration: Any) -> None:
 
 
 async def test_django_wakes_after_the_outermost_commit(shop_owner: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with Receiver(answer=status(202)) as relay:
+    async with Receiver(responder=status(202)) as relay:
         monkeypatch.setenv("OUTBOX_URL", relay.url(""))
         monkeypatch.setenv("WAKE_TOKEN", "the-token-that-only-wakes")
         waking = exec_page("waking")

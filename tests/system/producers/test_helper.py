@@ -199,7 +199,7 @@ def test_module_imports_only_the_standard_library() -> None:
 
 
 @pytest.mark.parametrize(
-    ("arguments", "error", "sentence"),
+    ("arguments", "error", "message"),
     [
         ({"payload": {"a": 1}}, TypeError, "must be JSON text, not dict; pass json.dumps"),
         ({}, ValueError, "'order.paid' has neither payload nor body; pass one"),
@@ -208,9 +208,9 @@ def test_module_imports_only_the_standard_library() -> None:
     ],
 )
 def test_invalid_job_argument_is_rejected_with_advice(
-    arguments: dict[str, Any], error: type[Exception], sentence: str
+    arguments: dict[str, Any], error: type[Exception], message: str
 ) -> None:
-    with pytest.raises(error, match=sentence):
+    with pytest.raises(error, match=message):
         Job("order.paid", **arguments)
 
 

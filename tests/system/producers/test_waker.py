@@ -42,7 +42,7 @@ def shop(shop: str, shop_owner: str) -> str:
 @pytest.fixture
 async def relay(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
     """A fake relay that accepts wake requests. Sets OUTBOX_URL and WAKE_TOKEN, which the documented examples read."""
-    async with Receiver(answer=status(202)) as server:
+    async with Receiver(responder=status(202)) as server:
         monkeypatch.setenv("OUTBOX_URL", server.url(""))
         monkeypatch.setenv("WAKE_TOKEN", TOKEN)
         yield server
@@ -65,11 +65,11 @@ def hold(relay: Receiver) -> asyncio.Event:
     """Makes the server delay its responses until the returned event is set."""
     release = asyncio.Event()
 
-    async def answer(_arrival: Arrival) -> web.StreamResponse:
+    async def respond(_arrival: Arrival) -> web.StreamResponse:
         await release.wait()
         return web.Response(status=202)
 
-    relay.answer = answer
+    relay.responder = respond
     return release
 
 
@@ -132,7 +132,7 @@ def test_unreachable_relay_causes_one_warning_and_no_exception(caplog: pytest.Lo
 async def test_error_or_redirect_response_is_logged_without_the_token_and_not_followed(
     relay: Receiver, caplog: pytest.LogCaptureFixture, code: int, says: str
 ) -> None:
-    relay.answer = status(code, Location=relay.url("/elsewhere"))
+    relay.responder = status(code, Location=relay.url("/elsewhere"))
     waker = Waker(relay.url(""), TOKEN, timeout_s=30)
     waker.wake("north")
     assert await sent(waker, relay) == ["/wake/north"]
@@ -151,11 +151,11 @@ async def test_token_goes_only_to_a_server_with_the_right_certificate(
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
 
-    async def answer(connection: Connection) -> None:
+    async def respond(connection: Connection) -> None:
         heads.append(await connection.head())
         await connection.write(b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n")
 
-    async with raw_receiver(answer, tls=context) as server:
+    async with raw_receiver(respond, tls=context) as server:
         waker = Waker(f"https://127.0.0.1:{server.port}", TOKEN, timeout_s=30)
         waker.wake()
         assert await asyncio.to_thread(waker.flush, 30)

@@ -98,7 +98,7 @@ async def shared(
             destination.receiver = await stack.enter_async_context(raw_receiver(destination.serve, buffer_bytes=4096))
         installation = Installation(sandbox, folder, dsn)
         installation.environment["NEW_SECRET"] = NEW_SECRET
-        _answer_names(installation.environment, folder)
+        _install_dns_records(installation.environment, folder)
         settings = {name: _settings(own, built[name].receiver.port) for name, own in destinations.items()}
         installation.configure({"good": {"url": good.url(), **BASE_SETTINGS}, **settings})
         stack.push_async_callback(installation.close)
@@ -109,7 +109,7 @@ async def shared(
         yield receivers
 
 
-def _answer_names(environment: dict[str, str], folder: Path) -> None:
+def _install_dns_records(environment: dict[str, str], folder: Path) -> None:
     (folder / "names.json").write_text(json.dumps(DNS_RECORDS))
     environment[network_guard.SETTINGS_VARIABLE] = str(folder)
 

@@ -64,8 +64,8 @@ async def test_too_many_1xx_responses_are_a_protocol_error(receivers: Receivers)
 
 @pytest.mark.parametrize("status", [200, 500])
 async def test_invalid_utf_8_in_a_header_does_not_change_the_outcome(receivers: Receivers, status: int) -> None:
-    answer = b"HTTP/1.1 %d \xff\r\nX: \xff\xfe\xc3\r\nRetry-After: \xb2\r\n%s" % (status, NO_BODY)
-    result = await receivers.deliver(receivers.destination(), respond_with(answer))
+    response = b"HTTP/1.1 %d \xff\r\nX: \xff\xfe\xc3\r\nRetry-After: \xb2\r\n%s" % (status, NO_BODY)
+    result = await receivers.deliver(receivers.destination(), respond_with(response))
     assert result.failed == ([] if status == 200 else [("status", 500)])
 
 

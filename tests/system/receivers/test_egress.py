@@ -118,19 +118,19 @@ class Resolver:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.calls = 0
-        self._answers: Iterator[list[str]] = iter(())
+        self._results: Iterator[list[str]] = iter(())
         self._original = socket.getaddrinfo
         monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
 
-    def answer(self, *answers: list[str]) -> None:
+    def resolve_to(self, *addresses: list[str]) -> None:
         """Makes successive lookups cycle through these results."""
-        self._answers = cycle(answers)
+        self._results = cycle(addresses)
 
     def _resolve(self, host: Any, *arguments: Any, **options: Any) -> Any:
         if host not in (b"victim.test", "victim.test"):
             return self._original(host, *arguments, **options)
         self.calls += 1
-        addresses = next(self._answers)
+        addresses = next(self._results)
         return [entry for each in addresses for entry in self._original(each, *arguments, **options)]
 
 
@@ -141,7 +141,7 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
 
 
 @pytest.mark.parametrize(
-    "answers",
+    "addresses",
     [
         ["127.0.0.1", "127.0.0.2"],
         ["127.0.0.2", "127.0.0.1"],
@@ -151,9 +151,9 @@ def resolver(monkeypatch: pytest.MonkeyPatch) -> Resolver:
     ids=", ".join,
 )
 async def test_sender_connects_only_to_the_allowed_address_of_a_host_name(
-    listening: Listening, resolver: Resolver, answers: list[str]
+    listening: Listening, resolver: Resolver, addresses: list[str]
 ) -> None:
-    resolver.answer(answers)
+    resolver.resolve_to(addresses)
     async with Sender() as sender:
         destination = listening.destination("victim.test", ("127.0.0.2/32",))
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
@@ -163,7 +163,7 @@ async def test_sender_connects_only_to_the_allowed_address_of_a_host_name(
 async def test_host_name_without_an_allowed_address_is_blocked(
     sender: Sender, listening: Listening, resolver: Resolver
 ) -> None:
-    resolver.answer(["127.0.0.1", "127.0.0.2", "::ffff:127.0.0.1", "0.0.0.0", "10.0.0.1"])
+    resolver.resolve_to(["127.0.0.1", "127.0.0.2", "::ffff:127.0.0.1", "0.0.0.0", "10.0.0.1"])
     assert (await refused(sender, listening, "victim.test", "public")).error_class is ErrorClass.EGRESS
 
 
@@ -172,7 +172,7 @@ async def test_dns_rebinding_does_not_reach_a_blocked_address(
     listening: Listening, resolver: Resolver, first: str
 ) -> None:
     """Each new connection looks the name up once, and uses the address that was checked."""
-    resolver.answer([first], ["127.0.0.2" if first == "127.0.0.1" else "127.0.0.1"])
+    resolver.resolve_to([first], ["127.0.0.2" if first == "127.0.0.1" else "127.0.0.1"])
     destination = listening.destination("victim.test", ("127.0.0.2/32",))
     kinds = []
     for connection in range(1, 7):

@@ -20,9 +20,9 @@ def date_in(**time: float) -> Callable[[], str]:
     return lambda: format_datetime(dt.datetime.now(dt.UTC) + dt.timedelta(**time), usegmt=True)
 
 
-def in_turn(*answers: bytes) -> Handler:
+def in_turn(*responses: bytes) -> Handler:
     """Returns a handler that sends these responses in order, one per connection, and then repeats the last one."""
-    left = list(answers)
+    left = list(responses)
 
     async def handler(connection: Connection) -> None:
         await connection.request()

@@ -31,9 +31,9 @@ CONTENT_OF_THE_SPECIFICATION = (
 )
 
 
-def recording(arrived: list[Delivery], *answers: bytes) -> Handler:
+def recording(arrived: list[Delivery], *responses: bytes) -> Handler:
     """Returns a handler that records requests, sends these responses in order, and then repeats the last one."""
-    left = list(answers)
+    left = list(responses)
 
     async def handler(connection: Connection) -> None:
         head, body = await connection.request()

@@ -48,8 +48,8 @@ def javascript(deliveries: list[Delivery]) -> list[bool]:
         check=True,
         timeout=60,
     )
-    answers: list[bool] = json.loads(done.stdout)
-    return answers
+    results: list[bool] = json.loads(done.stdout)
+    return results
 
 
 def _python(delivery: Delivery) -> bool:

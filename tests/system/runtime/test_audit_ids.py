@@ -68,7 +68,7 @@ async def test_replica_whose_sync_fails_suggests_relay_advance_ids_and_still_del
 
 
 async def test_response_410_pauses_the_destination_despite_a_lagging_audit_sequence(behind, receiver: Receiver):
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await insert(behind.dsn)
     replica = await behind.start()
     await replica.event("destination_paused")
@@ -91,7 +91,7 @@ async def test_response_410_disables_the_endpoint_despite_a_lagging_audit_sequen
     await tenants.add(connection, "acme", receiver.url())
     await tenants.insert(connection, "acme", 1)
     await run(database, REWIND_SEQUENCE)
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await installation.start()
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
 

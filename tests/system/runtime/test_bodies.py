@@ -22,7 +22,7 @@ async def test_retry_sends_the_same_signed_body_and_the_body_secret_is_never_sto
     async def echo_once(arrival):
         return web.Response(status=500 if len(receiver.arrivals) == 1 else 204, body=arrival.body)
 
-    receiver.answer = echo_once
+    receiver.responder = echo_once
     installation.environment["KEY"] = "hunter2-routing-key"
     body = {"key": {"env": "KEY"}, "total": "{$.total}", "id": "{idempotency_key}", "from": '{database|""}'}
     requests = {"paid": {"body": body, "content_type": "a/b"}, "gone": {"method": "DELETE", "send_body": False}}
@@ -80,7 +80,7 @@ async def test_documented_chat_and_pager_recipes_deliver_a_dead_letter_notificat
     async def refuse_billing(arrival):
         return web.Response(status=422 if arrival.path == "/billing" else 204)
 
-    receiver.answer = refuse_billing
+    receiver.responder = refuse_billing
     installation.environment["PAGERDUTY_KEY"] = "r" * 32
     services = ("slack", "teams", "discord", "pagerduty")
     destinations = {"billing": {"url": receiver.url("/billing"), "topics": ["paid"], "permanent_statuses": [422]}}
@@ -110,7 +110,7 @@ async def test_chat_recipe_coalesces_a_burst_of_dead_letters_ahead_of_the_next_a
     def topics(arrivals):
         return [each.headers["Relay-Topic"] for each in arrivals if each.path == "/slack"]
 
-    receiver.answer = reject_billing
+    receiver.responder = reject_billing
     billing = {"url": receiver.url("/billing"), "topics": ["paid"], "permanent_statuses": [422]}
     installation.configure({"billing": billing, **documented_recipe("slack", receiver)})
     await installation.command("sync")

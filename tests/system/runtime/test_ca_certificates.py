@@ -77,8 +77,8 @@ async def test_span_exporter_uses_the_fallback_ca_bundle(authority, secure, tmp_
 
 async def test_relay_listen_forwards_with_the_fallback_ca_bundle(authority, secure, tmp_path):
     authority.cert_pem.write_to_path(tmp_path / "system.pem")
-    answer = await asyncio.to_thread(listen._forward, urlsplit(url_of(secure)), "POST", "/", listen.Message(), b"{}")
-    assert answer.status < 300
+    response = await asyncio.to_thread(listen._forward, urlsplit(url_of(secure)), "POST", "/", listen.Message(), b"{}")
+    assert response.status < 300
 
 
 async def test_check_and_ping_report_that_the_machine_has_no_ca_certificates(installation, secure, receiver, tmp_path):

@@ -84,10 +84,10 @@ async def test_replica_and_check_command_warn_if_the_payload_budget_exceeds_memo
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"payload_budget_bytes": 1 << 40})
     warning = f"replica.payload_budget_bytes is {1 << 40} (1,048,576 MiB), which does not fit"
-    verdicts = map(json.loads, (await installation.command("check", "--json")).output.splitlines())
-    [verdict] = [each for each in verdicts if each["subject"] == "memory"]
-    assert verdict["level"] == "warning"
-    assert verdict["sentence"].startswith(warning)
+    findings = map(json.loads, (await installation.command("check", "--json")).output.splitlines())
+    [finding] = [each for each in findings if each["subject"] == "memory"]
+    assert finding["level"] == "warning"
+    assert finding["sentence"].startswith(warning)
     replica = await installation.start()
-    assert [each["why"] for each in replica.logged("memory_limit_low")] == [verdict["sentence"]]
+    assert [each["why"] for each in replica.logged("memory_limit_low")] == [finding["sentence"]]
     assert replica.logged("replica_started", payload_budget_bytes=1 << 40)

@@ -40,7 +40,7 @@ async def test_retry_waits_for_its_backoff_and_has_a_new_signature(
     async def fail_twice(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=204 if arrival.headers["Relay-Attempt"] == "3" else 500, text="not yet")
 
-    receiver.answer = fail_twice
+    receiver.responder = fail_twice
     installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 1, "factor": 1.5, "cap_s": 9}}})
     await installation.start()
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '[1]')")
@@ -65,7 +65,7 @@ async def test_dead_job_blocks_its_lane_unless_on_dead_is_skip(
     async def refuse_poison(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500 if arrival.body == b'"poison"' else 204)
 
-    receiver.answer = refuse_poison
+    receiver.responder = refuse_poison
     once = {"retry": {"max_attempts": 1}}
     installation.configure(
         {
@@ -88,7 +88,7 @@ async def test_dead_job_blocks_its_lane_unless_on_dead_is_skip(
         "INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'strict', 'two', '3')"
     )
     await receiver.wait_until(lambda arrivals: arrivals[-1].body == b"3")
-    assert [a.body for a in receiver.answered if a.path == "/strict"] == [b'"poison"', b"3"]
+    assert [a.body for a in receiver.completed if a.path == "/strict"] == [b'"poison"', b"3"]
     await until(connection, "SELECT count(*) = 3 FROM outbox.job WHERE status = 'done'")
     blocked = (
         "SELECT status, holds_lane FROM outbox.job WHERE destination = 'strict' AND entity_key = 'one' ORDER BY id"

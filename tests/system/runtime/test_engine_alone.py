@@ -108,10 +108,10 @@ SELECT 't', 'shop', 'entity-' || mod(n, 5), to_json(n) FROM generate_series(1, 1
 async def test_standalone_engine_keeps_per_entity_order_despite_failures(database, connection, receiver):
     rng = random.Random(1)
 
-    async def answer(_arrival):
+    async def respond(_arrival):
         return web.Response(status=400 if rng.random() < 0.1 else 200)
 
-    receiver.answer = answer
+    receiver.responder = respond
     await connection.execute(INSERT)
     pipe = asyncio.subprocess.PIPE
     arguments = (sys.executable, "-c", REPLICA, database, receiver.url())

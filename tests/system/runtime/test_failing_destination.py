@@ -17,7 +17,7 @@ RETRY = {"base_s": 1, "cap_s": 1, "max_attempts": 1_000}
 async def test_destination_that_fails_for_pause_after_s_is_paused_until_resumed(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url(), "retry": RETRY, "pause_after_s": 0.5}})
     await installation.succeed("sync")
@@ -27,7 +27,7 @@ async def test_destination_that_fails_for_pause_after_s_is_paused_until_resumed(
     assert paused["why"].startswith("no delivery since")
     await mode.wait_until_asleep()
 
-    receiver.answer = accept
+    receiver.responder = accept
     await installation.succeed("resume", "shop")
     await until(connection, "SELECT status = 'done' FROM outbox.job")
 
@@ -37,7 +37,7 @@ async def test_lasting_outage_emits_a_failing_event_and_then_a_recovered_event(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
     async with Receiver() as ops:
-        receiver.answer = status(500)
+        receiver.responder = status(500)
         installation.configure(
             {
                 "shop": {"url": receiver.url(), "retry": RETRY, "failing_after_s": 0.5},
@@ -50,7 +50,7 @@ async def test_lasting_outage_emits_a_failing_event_and_then_a_recovered_event(
         await ops.wait_for(1)
         await mode.wait_until_asleep()
 
-        receiver.answer = accept
+        receiver.responder = accept
 
         events = [json.loads(each.body) for each in await ops.wait_for(2)]
     assert [(each["type"], each["destination"]) for each in events] == [

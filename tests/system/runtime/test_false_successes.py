@@ -24,14 +24,14 @@ async def page(_arrival):
 @modes("endpoint")
 async def test_aws_waf_challenge_with_status_202_fails_the_attempt_and_is_retried(mode, receiver, connection):
     await mode.configure("shop", retry=SLOW_RETRIES)
-    receiver.answer = status(202, x_amzn_waf_action="challenge")
+    receiver.responder = status(202, x_amzn_waf_action="challenge")
     jobs = await mode.insert("shop", 3)
     await mode.start()
     await until(connection, FAILED)
     assert await rows(connection, NONE_DONE) == []
     [(number, detail)] = await rows(connection, "SELECT DISTINCT status, detail FROM outbox.attempt")
     assert (number, "AWS WAF" in detail) == (202, True)
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.delivered()
     assert sorted(each.sequence for each in receiver.arrivals if each.status == 204) == jobs
 
@@ -39,13 +39,13 @@ async def test_aws_waf_challenge_with_status_202_fails_the_attempt_and_is_retrie
 @modes("single", without=["endpoint"])
 async def test_response_2xx_outside_success_statuses_fails_the_attempt(mode, receiver, connection):
     await mode.configure("shop", success_statuses=[204], retry=SLOW_RETRIES)
-    receiver.answer = status(200)
+    receiver.responder = status(200)
     await mode.insert("shop", 3)
     await mode.start()
     await until(connection, FAILED)
     assert await rows(connection, NONE_DONE) == []
     assert await rows(connection, "SELECT FROM outbox.attempt WHERE detail NOT LIKE '%%success_statuses'") == []
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.delivered()
 
 
@@ -53,7 +53,7 @@ async def test_response_2xx_outside_success_statuses_fails_the_attempt(mode, rec
 async def test_html_success_responses_are_counted_and_only_the_first_is_logged(mode, receiver):
     server = ReplicaClient(free_port())
     await mode.configure("shop", max_in_flight=1, groups={"web": {"port": server.port}})
-    receiver.answer = page
+    receiver.responder = page
     first, *_ = await mode.insert("shop", 3)
     replica = await mode.start()
     await mode.delivered()
@@ -70,9 +70,9 @@ async def test_switch_to_html_responses_is_reported_until_the_next_non_html_succ
     await mode.configure("shop")
     await installation.succeed("sync")
 
-    async def findings_after(answer):
+    async def findings_after(responder):
         """Delivers one job with a new process. Returns the job id and any `answers_are_web_pages` findings."""
-        receiver.answer = answer
+        receiver.responder = responder
         [job] = await mode.insert("shop")
         replica = await mode.start()
         await mode.delivered()
@@ -87,7 +87,7 @@ async def test_switch_to_html_responses_is_reported_until_the_next_non_html_succ
 
     [replay] = re.findall(r"`relay (replay [^`]+)`", finding["remedy"])
     await installation.succeed(*shlex.split(replay), "--yes")
-    receiver.answer = accept
+    receiver.responder = accept
     await mode.start()
     await receiver.wait_until(lambda arrivals: any(each.sequence == unseen and each.status == 204 for each in arrivals))
     await until(mode.connections[0], "SELECT bool_and(ended_at IS NOT NULL) FROM outbox.replay")

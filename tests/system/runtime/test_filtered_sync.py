@@ -85,7 +85,7 @@ async def test_otherwise_request_has_its_own_success_when_condition(installation
     async def proxy_then_receiver(_arrival):
         return web.Response(status=404, text="no route" if len(receiver.arrivals) == 1 else "no document")
 
-    receiver.answer = proxy_then_receiver
+    receiver.responder = proxy_then_receiver
     configure(installation, receiver, also_delivered=[404], success_when={"statuses": [404], "contains": "document"})
     replica.signal(signal.SIGHUP)
     await replica.event("configuration_read", changed=["destinations.search.requests"])

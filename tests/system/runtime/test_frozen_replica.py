@@ -54,7 +54,7 @@ async def test_frozen_replica_cannot_settle_a_job_after_losing_its_lease(
         await may_respond[arrival.path].wait()
         return web.Response(status=204)
 
-    receiver.answer = hold
+    receiver.responder = hold
     suspended = await installation.start("suspended")
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, entity_key, payload)"

@@ -37,7 +37,7 @@ class Storm:
         self.port = free_port()
         self.requests = 0
 
-    async def answer(self, connection: raw.Connection) -> None:
+    async def respond(self, connection: raw.Connection) -> None:
         await respond_and_close(connection)
         self.requests += 1
 
@@ -56,7 +56,7 @@ class Storm:
 @pytest.fixture
 async def storm(installation: Installation, connection: Connection, tmp_path: Path) -> AsyncIterator[Storm]:
     authority, storm = CertificateAuthority(tmp_path), Storm()
-    async with raw.raw_receiver(storm.answer, tls=authority.server("127.0.0.1")) as receiver:
+    async with raw.raw_receiver(storm.respond, tls=authority.server("127.0.0.1")) as receiver:
         shop = {"url": f"https://127.0.0.1:{receiver.port}/", "tls": {"ca_file": authority.file}, "max_in_flight": JOBS}
         installation.configure({"shop": {**shop, "connect_timeout_s": 60}}, web={"port": storm.port})
         await connection.execute(

@@ -16,7 +16,7 @@ async def test_response_410_pauses_the_destination_until_resumed(
     async def gone(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=410 if arrival.path == "/gone" else 204)
 
-    receiver.answer = gone
+    receiver.responder = gone
     installation.configure(
         {
             "gone": {"url": receiver.url("/gone"), "max_in_flight": 4},
@@ -39,7 +39,7 @@ async def test_response_410_pauses_the_destination_until_resumed(
     assert len(receiver.arrivals) == sent + 1
 
     await mode.wait_until_asleep()
-    receiver.answer = accept
+    receiver.responder = accept
     resumed = await installation.command("resume", "gone")
     assert (resumed.code, resumed.error) == (0, "")
     await until(connection, "SELECT count(*) = 21 FROM outbox.job WHERE status = 'done'")
@@ -55,7 +55,7 @@ async def test_retry_after_header_delays_the_destination_and_counts_an_attempt_f
             return web.Response(status=429, headers={"Retry-After": "2"})
         return web.Response(status=204)
 
-    receiver.answer = busy_at_first
+    receiver.responder = busy_at_first
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 1}})
     await installation.start()
     await connection.execute(INSERT, ("shop", 10))
@@ -73,7 +73,7 @@ async def test_retry_after_header_delays_the_destination_and_counts_an_attempt_f
 async def test_open_breaker_does_not_use_up_the_attempts_of_waiting_jobs(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     # Failed jobs are not retried within this test.
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": 10, "retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES}}}
@@ -87,12 +87,12 @@ async def test_open_breaker_does_not_use_up_the_attempts_of_waiting_jobs(
     assert 10 <= failed < 40
 
     await mode.wait_until_asleep()
-    receiver.answer = accept
+    receiver.responder = accept
     await until(
         connection,
         "SELECT count(*) FILTER (WHERE status = 'done') + count(*) FILTER (WHERE run_at > now()) = 200 FROM outbox.job",
     )
-    refused = {arrival.sequence for arrival in receiver.answered if arrival.status == 503}
+    refused = {arrival.sequence for arrival in receiver.completed if arrival.status == 503}
     assert len(receiver.arrivals) == 200
     assert await counts(connection) == {"pending": len(refused), "done": 200 - len(refused)}
     assert await rows(connection, "SELECT DISTINCT attempts FROM outbox.job") == [(1,)]
@@ -105,7 +105,7 @@ async def test_job_retry_and_resume_now_commands_deliver_a_backlog_despite_a_ret
     async def busy(_arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=503, headers={"Retry-After": "3600"})
 
-    receiver.answer = busy
+    receiver.responder = busy
     hours = {"base_s": 20_000, "cap_s": 20_000, **NO_EARLY_TRIES}
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 4, "retry": hours}})
     await installation.start_two()
@@ -113,7 +113,7 @@ async def test_job_retry_and_resume_now_commands_deliver_a_backlog_despite_a_ret
     await until(connection, "SELECT count(*) > 0 FROM outbox.job WHERE attempts > 0 AND run_at > now()")
     await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status = 'running'")
     await mode.wait_until_asleep()
-    receiver.answer = accept
+    receiver.responder = accept
     retried = await installation.command("job", "retry", "--destination", "shop", "--yes", *mode.option)
     assert (retried.code, retried.error) == (0, "")
     await installation.succeed("resume", "--now", "shop")
@@ -140,7 +140,7 @@ async def test_pause_command_stops_deliveries_to_the_destination_until_resumed(
 async def test_consecutive_failures_open_the_breaker_even_with_idle_periods_between(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     installation.configure({"shop": {"url": receiver.url(), "retry": {"base_s": 600, "cap_s": 600, **NO_EARLY_TRIES}}})
     replica = await installation.start()
     for number in (4, 8, 10):

@@ -24,7 +24,7 @@ async def configure(mode, failing_after_s):
 async def test_incident_is_reported_once_by_two_replicas_and_across_a_restart(mode, connection, receiver):
     async def has_received(number):
         await mode.restart_if_run()
-        return len({each.key for each in receiver.answered}) >= number
+        return len({each.key for each in receiver.completed}) >= number
 
     await configure(mode, 0.5)
     await connection.execute(UNROUTED)
@@ -36,7 +36,10 @@ async def test_incident_is_reported_once_by_two_replicas_and_across_a_restart(mo
     await mode.start("three")
     await mode.installation.succeed("job", "cancel", "--unrouted", "--yes", "--why", "a typo", *mode.option)
     await eventually(lambda: has_received(2))
-    assert [json.loads(each.body)["type"] for each in receiver.answered] == ["relay.job.delayed", "relay.job.recovered"]
+    assert [json.loads(each.body)["type"] for each in receiver.completed] == [
+        "relay.job.delayed",
+        "relay.job.recovered",
+    ]
 
 
 @pytest.mark.slow
@@ -64,9 +67,9 @@ async def test_incident_check_wakes_a_sleeping_database_only_to_send_an_event(mo
 @modes("single", without=["endpoint"])
 async def test_failing_topic_is_reported_as_an_incident_while_other_topics_succeed(mode, receiver):
     def events():
-        return [json.loads(each.body) for each in receiver.answered if each.path == "/ops"]
+        return [json.loads(each.body) for each in receiver.completed if each.path == "/ops"]
 
-    async def answer(arrival):
+    async def respond(arrival):
         return await (status(500) if arrival.body == b'"paid"' else accept)(arrival)
 
     async def has_received(number):
@@ -74,14 +77,14 @@ async def test_failing_topic_is_reported_as_an_incident_while_other_topics_succe
         await mode.restart_if_run()
         return len(events()) >= number
 
-    receiver.answer = answer
+    receiver.responder = respond
     shop = {"url": receiver.url("/shop"), "failing_after_s": 5, "retry": {"base_s": 5, "cap_s": 10}}
     mode.installation.configure({"shop": shop, "ops": {"url": receiver.url("/ops"), "topics": ["relay.job.*"]}})
     await mode.installation.succeed("sync")
     await mode.insert("shop", 4, payload='"paid"')
     await mode.start()
     await eventually(lambda: has_received(1), every_s=2, within_s=90)
-    receiver.answer = accept
+    receiver.responder = accept
     await eventually(lambda: has_received(2), every_s=2)
     assert [(each["type"], each["data"]["code"]) for each in events()] == [
         ("relay.job.delayed", "jobs_failing"),

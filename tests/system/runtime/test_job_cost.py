@@ -74,10 +74,10 @@ def stage() -> Iterator[SideRunner]:
 
 @pytest.fixture(scope="module")
 async def cost(stage: SideRunner, sandbox: Sandbox, tmp_path_factory: pytest.TempPathFactory) -> Cost:
-    folder, answers = tmp_path_factory.mktemp("cost"), asyncio.Semaphore(0)
+    folder, permits = tmp_path_factory.mktemp("cost"), asyncio.Semaphore(0)
 
     async def held(_arrival: Arrival) -> web.StreamResponse:
-        await answers.acquire()
+        await permits.acquire()
         return web.Response(status=204)
 
     async def wave() -> None:
@@ -85,7 +85,7 @@ async def cost(stage: SideRunner, sandbox: Sandbox, tmp_path_factory: pytest.Tem
         arrived = len(receiver.arrivals)
         replica.signal(signal.SIGSTOP)
         for _ in range(SLOTS):
-            answers.release()
+            permits.release()
         await receiver.wait_for(arrived)
         replica.signal(signal.SIGCONT)
         await receiver.wait_arrived(arrived + SLOTS)

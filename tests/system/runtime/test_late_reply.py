@@ -13,14 +13,14 @@ from tests.system.runtime.leases import DEADLINE_S, SHORT_LEASE
 @pytest.mark.skipif(bool(POOLER), reason="the test's proxy leads past the pooler")
 async def test_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(installation, postgres, connection, receiver):
     checked = asyncio.Event()
-    answered = []
+    replied = []
 
     async def hold_the_settle(link, reply):
         if reply and link.count("settle"):
             await checked.wait()
         elif reply and link.count("lost_leases"):
-            answered.append(link)
-        elif link in answered:  # another statement on this connection means that the replica has read the reply
+            replied.append(link)
+        elif link in replied:  # another statement on this connection means that the replica has read the reply
             checked.set()
 
     async with CountingProxy(postgres.port) as proxy:

@@ -35,7 +35,7 @@ async def test_jobs_claimed_before_a_suspend_are_not_sent_even_after_the_clock_i
     process = Process(settings, settings.resolved_destinations(), Senders(Sender()))
     finished, found, compared = set[int](), asyncio.Event(), asyncio.Event()
 
-    async def answer(arrival: Arrival):
+    async def respond(arrival: Arrival):
         if not found.is_set():
             sent = [each.sequence for each in receiver.arrivals]
             finished.update(id_ for (id_,) in await rows(connection, DELIVERED_ELSEWHERE, sent))
@@ -46,7 +46,7 @@ async def test_jobs_claimed_before_a_suspend_are_not_sent_even_after_the_clock_i
                 await connection.execute(INSERT, ("shop", 1))
         return await accept(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     await connection.execute(INSERT, ("shop", 20))
     async with process.senders.open(), background_task(Replica(process).run(), "replica"):
         await found.wait()

@@ -38,7 +38,7 @@ async def test_thousands_of_due_retries_hardly_delay_a_new_job(
     installation: Installation, connection: Connection, receiver: Receiver, limit: dict[str, int]
 ) -> None:
     """This would fail if jobs were claimed strictly in order of due time, because new jobs would then come last."""
-    receiver.answer = refuse_retries
+    receiver.responder = refuse_retries
     endless = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.05}
     installation.configure({"shop": {"url": receiver.url(), "retry": endless, **limit}})
     await retry_all(connection)
@@ -56,7 +56,7 @@ async def test_thousands_of_due_retries_hardly_delay_a_new_job(
 async def test_concurrency_ramps_up_gradually_after_an_outage(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     soon = {"max_attempts": 1000, "base_s": 0.05, "cap_s": 0.05}
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 32, "retry": soon}})
     await installation.start()
@@ -67,27 +67,27 @@ async def test_concurrency_ramps_up_gradually_after_an_outage(
         connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 AND max(attempts) > 0 FROM outbox.job"
     )
     await mode.wait_until_asleep()
-    open_now = answered = most = 0
+    open_now = completed = most = 0
     together: list[tuple[int, int]] = []
     full = asyncio.Event()
 
     async def count(_arrival: Arrival) -> web.StreamResponse:
-        nonlocal open_now, answered, most
+        nonlocal open_now, completed, most
         open_now += 1
         most = max(most, open_now)
-        together.append((open_now, answered))
+        together.append((open_now, completed))
         if open_now == 32:
             full.set()
         # By now the concurrency limit is back at 32, but a slow replica reaches it only if the responses are held back.
-        if answered >= 100:
+        if completed >= 100:
             await full.wait()
         # A short delay makes requests that arrive together overlap.
         await asyncio.sleep(0.02)
         open_now -= 1
-        answered += 1
+        completed += 1
         return web.Response(status=204)
 
-    receiver.answer = count
+    receiver.responder = count
     await until(connection, "SELECT count(*) = 300 FROM outbox.job WHERE status = 'done'")
     assert [each for each in together if each[0] > each[1] + 1] == []
     assert most == 32
@@ -103,7 +103,7 @@ async def test_max_in_flight_applies_per_replica(
         await advance.wait()
         return await accept(arrival)
 
-    receiver.answer = wait
+    receiver.responder = wait
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 3}})
     await installation.start_two()
     await connection.execute(INSERT, ("shop", 50))

@@ -92,13 +92,13 @@ async def test_locked_destination_table_is_synced_after_the_lock_is_released(
 
 
 async def test_removed_database_is_drained_and_can_then_be_dropped(installation, receiver: Receiver, control, several):
-    dsns, answer = several("stays", "leaves"), asyncio.Event()
+    dsns, may_respond = several("stays", "leaves"), asyncio.Event()
 
     async def held(_arrival):
-        await answer.wait()
+        await may_respond.wait()
         return web.Response(status=204)
 
-    receiver.answer = held
+    receiver.responder = held
     for name, dsn in dsns.items():
         await control.add(name, dsn)
     installation.configure(shop(receiver), databases=control.section)
@@ -109,7 +109,7 @@ async def test_removed_database_is_drained_and_can_then_be_dropped(installation,
     await control.remove("leaves")
     async with connected(dsns["leaves"]) as leaves:
         await until(leaves, "SELECT NOT EXISTS (SELECT FROM outbox.replica)")
-    answer.set()
+    may_respond.set()
     assert (await replica.event("database_left", database="leaves"))["unfinished"] is False
     assert await run(dsns["leaves"], "SELECT status FROM outbox.job") == [("done",)]
     await run(control.dsn, f'DROP DATABASE "{dbname(dsns["leaves"])}"')
@@ -143,13 +143,13 @@ async def test_database_removed_with_unfinished_work_is_logged_and_can_be_added_
 
 
 async def test_second_stop_signal_aborts_the_requests_of_every_database(installation, receiver: Receiver, several):
-    dsns, answer = several("stays", "leaves"), asyncio.Event()
+    dsns, may_respond = several("stays", "leaves"), asyncio.Event()
 
     async def held(_arrival):
-        await answer.wait()
+        await may_respond.wait()
         return web.Response(status=204)
 
-    receiver.answer = held
+    receiver.responder = held
     installation.configure(shop(receiver), databases=named_databases(dsns))
     replica = await installation.start()
     for name, dsn in dsns.items():
@@ -162,7 +162,7 @@ async def test_second_stop_signal_aborts_the_requests_of_every_database(installa
     assert await stopping == 0
     for dsn in dsns.values():
         assert await run(dsn, "SELECT status, attempts FROM outbox.job") == [("pending", 0)]
-    answer.set()
+    may_respond.set()
 
 
 @pytest.mark.parametrize(

@@ -87,7 +87,7 @@ async def test_database_outage_loses_and_reorders_no_jobs(
         await asyncio.sleep(0.02)
         return web.Response(status=204)
 
-    receiver.answer = work
+    receiver.responder = work
     # A claim whose result is lost is reclaimed only when its lease expires.
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": SLOTS}},

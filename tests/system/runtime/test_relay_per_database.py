@@ -43,7 +43,7 @@ async def test_three_databases_share_a_destination(relays: list[Installation], r
         await release.wait()
         return web.Response(status=204)
 
-    receiver.answer = hold
+    receiver.responder = hold
     for relay in relays:
         relay.configure({"billing": {"url": receiver.url(), "max_in_flight": 1}})
         async with await psycopg.AsyncConnection.connect(relay.dsn, autocommit=True) as connection:

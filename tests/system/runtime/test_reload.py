@@ -202,14 +202,14 @@ async def test_reload_with_a_deadline_longer_than_the_running_lease_is_rejected(
 async def test_removed_destination_finishes_requests_in_flight_and_starts_no_more(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def wait(arrival: Arrival) -> web.StreamResponse:
         if arrival.path == "/hook":
-            await answering.wait()
+            await may_respond.wait()
         return await accept(arrival)
 
-    receiver.answer = wait
+    receiver.responder = wait
     both: dict[str, dict[str, object]] = {
         "shop": {"url": receiver.url(), "max_in_flight": 4},
         "mail": {"url": receiver.url("/mail")},
@@ -220,7 +220,7 @@ async def test_removed_destination_finishes_requests_in_flight_and_starts_no_mor
     await receiver.wait_arrived(4)
     installation.configure({"mail": both["mail"]})
     await reloaded(replica, "destinations.shop")
-    answering.set()
+    may_respond.set()
     await until(connection, "SELECT count(*) FILTER (WHERE status = 'running') = 0 FROM outbox.job")
     assert await rows(connection, "SELECT attempts, count(*) FROM outbox.job WHERE status = 'done' GROUP BY 1") == [
         (1, 4)
@@ -243,7 +243,7 @@ async def test_reloads_under_load_lose_and_reorder_no_jobs(
         await asyncio.sleep(0.005)
         return await accept(arrival)
 
-    receiver.answer = work
+    receiver.responder = work
     shop: dict[str, object] = {"url": receiver.url("/shop")}
     mail: dict[str, object] = {"url": receiver.url("/mail")}
     turns: cycle[dict[str, dict[str, object]]] = cycle(
@@ -278,14 +278,14 @@ async def test_reloads_under_load_lose_and_reorder_no_jobs(
 async def test_retry_after_delay_stays_in_effect_when_a_reload_changes_the_destination(
     installation: Installation, connection: Connection, receiver: Receiver, mode: Mode
 ) -> None:
-    receiver.answer = status(503, Retry_After="3600")
+    receiver.responder = status(503, Retry_After="3600")
     installation.configure({"shop": {"url": receiver.url()}})
     replica = await installation.start()
     await connection.execute(ONE)
     await receiver.wait_for(1)
     await until(connection, "SELECT status = 'pending' FROM outbox.job")
     await mode.wait_until_asleep()
-    receiver.answer = accept
+    receiver.responder = accept
     installation.configure(
         {"shop": {"url": receiver.url(), "max_in_flight": 3}, "mail": {"url": receiver.url("/mail")}}
     )

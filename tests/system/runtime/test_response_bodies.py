@@ -22,10 +22,10 @@ def setting(example, key):
 
 
 def returning(text, status=200):
-    async def answer(_arrival):
+    async def respond(_arrival):
         return web.Response(text=text, status=status)
 
-    return answer
+    return respond
 
 
 @modes("single", without=["endpoint"])
@@ -34,11 +34,11 @@ async def test_200_that_fails_success_when_is_retried_and_job_show_command_print
 ):
     await mode.configure("shop", **setting("ok", "success_when"), **setting("store", "store_responses"), retry=RETRIES)
     rejected, accepted = '{"ok": false, "error": "ledger locked"}', '{"ok": true, "ledger": 4100}'
-    receiver.answer = returning(rejected)
+    receiver.responder = returning(rejected)
     first, _ = await mode.insert("shop", 2, entities=1)
     await mode.start()
     await until(connection, "SELECT count(*) > 0 FROM outbox.attempt")
-    receiver.answer = returning(accepted)
+    receiver.responder = returning(accepted)
     await mode.delivered()
     job = json.loads(await mode.installation.succeed("job", "show", str(first), "--json", *mode.option))["job"]
     assert (job["failures"][0]["response"], job["response"]) == (rejected, accepted)
@@ -49,7 +49,7 @@ async def test_200_that_fails_success_when_is_retried_and_job_show_command_print
 async def test_delete_is_retried_if_the_404_comes_from_a_proxy_instead_of_the_receiver(
     installation, receiver, connection, tmp_path
 ):
-    receiver.answer = returning('{"result": "not_found"}', 404)
+    receiver.responder = returning('{"result": "not_found"}', 404)
     route = tmp_path / "route"
     async with nginx(tmp_path, f"if (!-f {route}) {{ return 404; }} proxy_pass {receiver.url('')};") as origin:
         installation.configure(
@@ -76,17 +76,17 @@ async def test_jobs_sent_while_n8n_starts_are_processed_in_order_afterward(mode,
         return web.json_response({"message": "Workflow was started"})
 
     await mode.configure("shop", retry=RETRIES)
-    receiver.answer = returning("n8n is starting up. Please wait")
+    receiver.responder = returning("n8n is starting up. Please wait")
     committed = await mode.insert("shop", 3, entities=1)
     await mode.start()
     await receiver.wait_for(1)
-    receiver.answer = run_workflow
+    receiver.responder = run_workflow
     await mode.delivered()
     assert processed == committed
 
 
 async def test_apps_script_example_runs_each_job_once(installation, receiver, connection):
-    receiver.answer = status(302, Location="https://script.googleusercontent.com/macros/echo")
+    receiver.responder = status(302, Location="https://script.googleusercontent.com/macros/echo")
     installation.configure({"sheet": {"url": receiver.url(), **setting("apps script", "requests")}})
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) VALUES ('sheet', 'order.paid', '{}')"

@@ -39,7 +39,7 @@ async def run(installation):
 async def test_until_idle_run_retries_one_job_early_if_an_older_release_scheduled_the_retries(
     installation, connection, receiver
 ):
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     await insert_waiting(connection, jobs=5, status=503)
 
     assert (await run(installation))["ended"] == "idle"
@@ -52,7 +52,7 @@ async def test_until_idle_run_retries_one_job_early_if_an_older_release_schedule
 async def test_until_idle_run_does_not_wait_for_early_retries_that_become_due_one_after_another(
     installation, connection, receiver
 ):
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     first, *_ = await insert_planned(connection, jobs=100, kind="rejected", failing_s=3_600)
     await connection.execute("UPDATE outbox.job SET run_at = now() + (id - %s) * interval '0.95 s'", [first])
 
@@ -63,10 +63,10 @@ async def test_until_idle_run_does_not_wait_for_early_retries_that_become_due_on
 
 async def test_until_idle_run_schedules_an_early_retry_for_the_next_run(shop, installation, connection, receiver):
     shop(retry={"base_s": 3_600, "early": True})
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     await connection.execute(INSERT, ["t", None, 1])
     assert (await run(installation))["failed"] == 1
-    receiver.answer = accept
+    receiver.responder = accept
     await connection.execute("UPDATE outbox.job SET run_at = run_at - interval '1 min'")
 
     assert (await run(installation))["delivered"] == 1
@@ -96,11 +96,11 @@ async def test_custom_retry_delays_disable_early_tries_unless_retry_early_is_tru
 
 
 async def test_early_tries_respect_the_retry_after_header(shop, installation, connection, receiver):
-    async def answer(arrival):
+    async def respond(arrival):
         return await (accept if len(receiver.arrivals) == 1 else status(429, Retry_After="600"))(arrival)
 
     shop(max_in_flight=1)
-    receiver.answer = answer
+    receiver.responder = respond
     await insert_waiting(connection, jobs=5, status=503)
 
     await run(installation)
@@ -126,7 +126,7 @@ async def test_expired_job_gets_no_early_try(shop, installation, connection, rec
 async def test_aborted_early_try_keeps_the_regular_retry_and_delays_the_job_past_deadline_s(
     installation, connection, receiver
 ):
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     await insert_planned(connection)
     await connection.execute("UPDATE outbox.job SET run_at = now()")
     before = await rows(connection, PLAN)
@@ -147,12 +147,12 @@ async def test_aborted_early_try_keeps_the_regular_retry_and_delays_the_job_past
 async def test_429s_do_not_exhaust_a_jobs_attempts_unless_it_is_the_only_throttled_job(
     shop, installation, connection, receiver, jobs, ends
 ):
-    async def answer(arrival):
+    async def respond(arrival):
         requests = sum(each.sequence == arrival.sequence for each in receiver.arrivals)
         return await (status(429) if arrival.sequence > 1 and requests <= 2 else accept)(arrival)
 
     shop(retry={"max_attempts": 2, "base_s": 1, "cap_s": 1, "early": True})
-    receiver.answer = answer
+    receiver.responder = respond
     await connection.execute(INSERT, ("t", None, 1 + jobs))
     await installation.start()
 
@@ -163,7 +163,7 @@ async def test_429s_do_not_exhaust_a_jobs_attempts_unless_it_is_the_only_throttl
 
 @pytest.mark.usefixtures("shop")
 async def test_job_retry_command_runs_the_next_regular_retry_immediately(installation, connection, receiver):
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     [job] = await insert_planned(connection, attempts=11)
     await installation.succeed("job", "retry", str(job), "--yes")
 
@@ -176,7 +176,7 @@ async def test_resume_now_command_sends_one_job_even_if_all_jobs_are_waiting_for
     mode, connection, receiver, early
 ):
     await mode.configure("shop", retry={"early": early})
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     await insert_planned(connection, jobs=3, kind="rejected", failing_s=3_000)
     before = await rows(connection, PLAN)
     replica = await mode.start()

@@ -91,7 +91,7 @@ async def test_jobs_discarded_by_each_rule_are_not_sent_and_appear_in_telemetry_
 async def test_jobs_expire_while_their_destination_is_paused_or_under_retry_after(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    receiver.answer = status(503, Retry_After="3600")
+    receiver.responder = status(503, Retry_After="3600")
     installation.heartbeat_s = 0.5
     installation.configure({"held": {"url": receiver.url()}, "paused": {"url": receiver.url(), "max_age_s": 0.1}})
     await installation.command("pause", "paused")

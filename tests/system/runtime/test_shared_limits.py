@@ -66,7 +66,7 @@ async def test_jobs_with_equal_ids_and_keys_are_distinguished_by_the_relay_datab
 
 async def test_max_in_flight_is_shared_fairly_by_all_databases(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west")
-    receiver.answer = gate = HeldResponses()
+    receiver.responder = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     for dsn in dsns.values():
         await insert(dsn, 400)
@@ -80,7 +80,7 @@ async def test_max_in_flight_is_shared_fairly_by_all_databases(installation, rec
 
 async def test_backlogs_are_claimed_in_batches_and_not_job_by_job(installation, receiver: Receiver, several):
     dsns = several("north", "south", "west", "east")
-    receiver.answer = gate = HeldResponses()
+    receiver.responder = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=32)
     for dsn in dsns.values():
         await insert(dsn, 500)
@@ -95,7 +95,7 @@ async def test_job_in_a_quiet_database_does_not_wait_for_another_databases_backl
     installation, receiver: Receiver, several
 ):
     dsns = several("busy", "quiet")
-    receiver.answer = gate = HeldResponses()
+    receiver.responder = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     await insert(dsns["busy"], 3_000)
     await receiver.wait_arrived(4)
@@ -121,7 +121,7 @@ async def test_retry_after_applies_to_all_databases_but_the_error_is_stored_in_o
     installation, receiver: Receiver, several
 ):
     dsns = several("north", "south")
-    receiver.answer = status(429, Retry_After="3600")
+    receiver.responder = status(429, Retry_After="3600")
     installation.heartbeat_s = 2
     await serve(installation, receiver, dsns)
     await insert(dsns["north"])
@@ -138,7 +138,7 @@ async def test_locked_database_does_not_block_deliveries_from_another_database(
     installation, receiver: Receiver, several
 ):
     dsns = several("locked", "free")
-    receiver.answer = gate = HeldResponses()
+    receiver.responder = gate = HeldResponses()
     await serve(installation, receiver, dsns, max_in_flight=4)
     for dsn in dsns.values():
         await insert(dsn, 300)
@@ -166,7 +166,7 @@ async def test_all_databases_deliver_when_the_payload_budget_fits_only_one_paylo
 
 async def test_shutdown_releases_the_unsent_jobs_of_every_database(installation, receiver: Receiver, several):
     dsns = several("north", "south")
-    receiver.answer = gate = HeldResponses()
+    receiver.responder = gate = HeldResponses()
     replica = await serve(installation, receiver, dsns, max_in_flight=4)
     await asyncio.gather(*(insert(dsn, 500) for dsn in dsns.values()))
     gate.let(200)

@@ -86,11 +86,11 @@ async def test_run_exits_with_3_after_30_s_without_a_database(installation: Inst
         began_s = time.monotonic()
         done = await installation.command("run")
     assert time.monotonic() - began_s > 29
-    awaited, *sentences = done.error.splitlines()
+    awaited, *messages = done.error.splitlines()
     assert json.loads(awaited)["event"] == "database_awaited"
     assert done.code == 3
-    assert sentences[0].startswith("relay: the database ")
-    assert "cannot be reached: " in sentences[0]
+    assert messages[0].startswith("relay: the database ")
+    assert "cannot be reached: " in messages[0]
     assert str(port) in done.error
     assert "Traceback" not in done.error
 
@@ -234,7 +234,7 @@ async def test_no_secret_is_logged(installation: Installation, connection: Conne
             return web.Response(status=302, headers={"Location": "https://elsewhere/location-secret?q=query-secret"})
         return web.Response(status=500, text="answer-secret")
 
-    receiver.answer = fail_differently
+    receiver.responder = fail_differently
     installation.environment["TOKEN"] = "Bearer header-secret"
     installation.environment["RELAY_DATABASE_DSN"] = installation.dsn.replace("postgres@", "postgres:dsn-secret@")
     once = {"retry": {"max_attempts": 1}, "headers": {"Authorization": {"env": "TOKEN"}}}

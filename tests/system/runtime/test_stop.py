@@ -31,22 +31,22 @@ Busy = Callable[..., Awaitable[Replica]]
 
 
 @pytest.fixture
-def answering(receiver: Receiver) -> asyncio.Event:
+def may_respond(receiver: Receiver) -> asyncio.Event:
     """An event that the receiver waits for before it responds to any request."""
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def wait(_arrival: Arrival) -> web.StreamResponse:
-        await answering.wait()
+        await may_respond.wait()
         return web.Response(status=204)
 
-    receiver.answer = wait
-    return answering
+    receiver.responder = wait
+    return may_respond
 
 
 @pytest.fixture
-def busy(installation: Installation, connection: Connection, receiver: Receiver, answering: asyncio.Event) -> Busy:
-    """Returns a function that starts a replica with a backlog and with every slot waiting for `answering`."""
-    assert not answering.is_set()
+def busy(installation: Installation, connection: Connection, receiver: Receiver, may_respond: asyncio.Event) -> Busy:
+    """Returns a function that starts a replica with a backlog and with every slot waiting for `may_respond`."""
+    assert not may_respond.is_set()
 
     async def start(**settings: object) -> Replica:
         installation.configure({"shop": {"url": receiver.url(), "max_in_flight": SLOTS, **settings}})
@@ -63,12 +63,12 @@ def busy(installation: Installation, connection: Connection, receiver: Receiver,
 
 
 async def test_sigterm_finishes_requests_in_flight_and_starts_no_more(
-    busy: Busy, connection: Connection, receiver: Receiver, answering: asyncio.Event
+    busy: Busy, connection: Connection, receiver: Receiver, may_respond: asyncio.Event
 ) -> None:
     replica = await busy()
     replica.signal(signal.SIGTERM)
     await replica.event("stopping", signal="SIGTERM", at_once=False)
-    answering.set()
+    may_respond.set()
     assert await replica.ended() == 0
     assert replica.logged("replica_stopped")
     assert len(receiver.arrivals) == SLOTS
@@ -107,7 +107,7 @@ async def test_second_signal_within_one_second_does_not_force_a_stop(busy: Busy)
 
 
 async def test_job_aborted_at_shutdown_is_not_resent_or_discarded_before_its_deadline(
-    installation: Installation, connection: Connection, receiver: Receiver, answering: asyncio.Event
+    installation: Installation, connection: Connection, receiver: Receiver, may_respond: asyncio.Event
 ) -> None:
     # The aborted job must survive both `latest_only` and `max_age_s`, although each rule would otherwise discard it.
     shop = {"url": receiver.url(), "latest_only": ["t"], "max_age_s": 5}
@@ -120,7 +120,7 @@ async def test_job_aborted_at_shutdown_is_not_resent_or_discarded_before_its_dea
     [(arrived_at,)] = await rows(connection, "SELECT now()")
     assert await first.stop() == 0
     assert first.logged("drain_cut_off", jobs=1, drain_s=5)
-    answering.set()
+    may_respond.set()
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, entity_key, payload, expires_at)"
         " VALUES ('t', 'shop', 'a', '{}', now() + '1 s')"
@@ -146,11 +146,11 @@ async def test_sigterm_waits_no_longer_than_the_deadline(
     assert failed.keys() >= {arrival.sequence for arrival in receiver.arrivals}
 
 
-async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, answering: asyncio.Event) -> None:
+async def test_sigint_stops_like_sigterm(busy: Busy, connection: Connection, may_respond: asyncio.Event) -> None:
     replica = await busy()
     replica.signal(signal.SIGINT)
     await replica.event("stopping", signal="SIGINT")
-    answering.set()
+    may_respond.set()
     assert await replica.ended() == 0
     assert (await counts(connection))["done"] == SLOTS
 
@@ -180,7 +180,7 @@ async def test_shutdown_with_an_unresponsive_database_exports_spans_within_the_g
             proxy.silence()
             return web.Response(status=204)
 
-        receiver.answer = silence
+        receiver.responder = silence
         # The export interval is so long that spans are exported only at shutdown.
         installation.environment |= {
             "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{collector.endpoint}/v1/traces",

@@ -26,14 +26,14 @@ async def held(request, installation, connection, receiver, mode):  # noqa: ARG0
         number = getattr(request, "param", 429) if arrival.path == "/shop" else 204
         return web.Response(status=number, headers={"Retry-After": "3600"})
 
-    receiver.answer = busy
+    receiver.responder = busy
     # With such rare heartbeats, the test proves that the Retry-After is stored without waiting for one.
     installation.heartbeat_s = 3_600
     configure(installation, receiver)
     replica = await installation.start()
     await connection.execute(INSERT, ("shop", 1))
     await until(connection, IS_STORED)
-    receiver.answer = accept
+    receiver.responder = accept
     await connection.execute(INSERT, ("shop", 5))
     return replica
 

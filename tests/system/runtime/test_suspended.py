@@ -69,7 +69,7 @@ async def test_entitys_next_job_after_a_suspend_is_signed_with_the_current_time_
     async with background_task(replica.run(), "replica"):
         await connection.execute(INSERT)
         await until(connection, SAMPLED_AND_SENT)
-        receiver.answer = suspend_and_accept
+        receiver.responder = suspend_and_accept
         await connection.execute(INSERT_ORDERED)
         await until(connection, SAMPLED_AND_SENT)
     assert age_s(receiver.arrivals[2]) < 300

@@ -160,7 +160,7 @@ async def a_pause(way):
 
 @same((["dead"], [1, 1]))
 async def max_attempts_and_a_redrive(way):
-    way.receiver.answer = status(500)
+    way.receiver.responder = status(500)
     await way.schedule(max_attempts=1)
     await way.run()
     ends = await column(way.connection, ENDS)

@@ -67,7 +67,7 @@ async def test_run_delivers_all_ordered_jobs_and_prints_a_summary(
 async def test_run_does_not_wait_for_paused_scheduled_or_backed_off_jobs(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     installation.configure({"paused": {"url": receiver.url()}, "shop": {"url": receiver.url(), "retry": LATE_RETRY}})
     await installation.command("sync")
     await installation.command("pause", "paused")
@@ -173,7 +173,7 @@ async def test_sigterm_lets_a_run_finish_its_request_and_the_summary_reports_the
         await replica.event("stopping")
         return await accept(arrival)
 
-    receiver.answer = stop
+    receiver.responder = stop
     installation.configure({"shop": {"url": receiver.url()}})
     await connection.execute(INSERT, ("shop", 1, 2))
     replica = await installation.spawn(arguments=("run", "--until-idle", "--json"))
@@ -198,7 +198,7 @@ async def test_status_command_reports_no_problem_between_runs_but_reports_missed
 async def test_run_starts_with_probes_if_the_destination_failed_in_the_previous_run(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 12, "retry": LATE_RETRY}})
     await installation.command("sync")
     await connection.execute(INSERT, ("shop", 0, 60))
@@ -210,7 +210,7 @@ async def test_run_starts_with_probes_if_the_destination_failed_in_the_previous_
     probes = receiver.arrivals[before:]
     assert probes
     assert all(later.started - earlier.ended >= 1.0 for earlier, later in pairwise(probes))
-    receiver.answer = accept
+    receiver.responder = accept
     assert (await run(installation))["delivered"] == 60 - before - len(probes)
 
 
@@ -220,7 +220,7 @@ async def test_retry_after_delay_applies_across_runs_and_databases_until_the_res
     async def busy(arrival: Arrival) -> web.StreamResponse:
         return await (status(429, Retry_After="3600") if arrival.path == "/shop" else accept)(arrival)
 
-    receiver.answer, dsns = busy, several("north", "south")
+    receiver.responder, dsns = busy, several("north", "south")
     destinations = {name: {"url": receiver.url(f"/{name}")} for name in ("shop", "other")}
     installation.configure(destinations, **database_settings(dsns))
     await installation.command("sync")
@@ -232,7 +232,7 @@ async def test_retry_after_delay_applies_across_runs_and_databases_until_the_res
     await databases.run(dsns["north"], INSERT, "shop", 0, 5)
     assert (await run(installation)).items() >= {"delivered": 1, "failed": 0, "held": ["shop"]}.items()
     assert await databases.run(dsns["south"], "SELECT count(*) FROM outbox.replica") == [(2,)]
-    receiver.answer = accept
+    receiver.responder = accept
     await installation.command("resume", "shop", "--now")
     # `resume --now` may also resend the job that got the 429, so the number of deliveries is not asserted.
     assert (await run(installation))["held"] == []
@@ -246,7 +246,7 @@ async def test_failing_jobs_of_one_database_do_not_starve_another(
     async def refuse_north(arrival: Arrival) -> web.StreamResponse:
         return web.Response(status=500 if arrival.headers["Relay-Database"] == "north" else 204)
 
-    receiver.answer, dsns = refuse_north, several("north", "south")
+    receiver.responder, dsns = refuse_north, several("north", "south")
     shop = {"url": receiver.url(), "retry": LATE_RETRY}
     # With max_awake=1, north often gets the first probe.
     installation.configure({"shop": shop}, **database_settings(dsns, max_awake=1))
@@ -296,7 +296,7 @@ async def test_run_delivers_to_endpoints_and_keeps_their_retry_after_delays_for_
     async def busy(arrival: Arrival) -> web.StreamResponse:
         return await (status(429, Retry_After="3600") if arrival.path == "/busy" else accept)(arrival)
 
-    receiver.answer, installation.dsn = busy, several("tenants")["tenants"]
+    receiver.responder, installation.dsn = busy, several("tenants")["tenants"]
     await enable(installation, {"probe_cap_s": 3_600})
     insert = "INSERT INTO outbox.job (topic, tenant, payload) SELECT 'order.paid', unnest(ARRAY['fine', 'busy']), '{}'"
     for tenant in ("fine", "busy"):
@@ -325,13 +325,13 @@ async def test_run_does_not_wait_for_a_stalled_replay_and_a_later_run_finishes_i
     await connection.execute(
         "UPDATE outbox.job SET status = 'done', holds_lane = false, claims = 1, finished_at = now()"
     )
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     if obstacle == "pause":
         await installation.command("pause", "shop")
     await installation.succeed("replay", "--destination", "shop", "--since", "1h", "--yes")
     assert (await run(installation, "--time-limit", "45s")).items() >= {"ended": "idle", "delivered": 0}.items()
 
-    receiver.answer = accept
+    receiver.responder = accept
     await installation.command("resume", "shop", "--now")
     await connection.execute("UPDATE outbox.job SET run_at = now()")
     assert (await run(installation, "--time-limit", "45s")).items() >= {"ended": "idle", "delivered": 2}.items()
@@ -404,7 +404,7 @@ async def test_run_exits_with_3_if_a_table_lock_blocks_its_claim(
 async def test_destination_is_reported_as_failing_only_after_it_fails_in_a_second_run(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
-    receiver.answer = status(503)
+    receiver.responder = status(503)
     shop = {"url": receiver.url(), "retry": {"base_s": 35, "cap_s": 35, **NO_EARLY_TRIES}}
     installation.configure({"shop": shop}, database={"visit_s": "1h"})
     await installation.command("sync")
@@ -443,10 +443,10 @@ async def test_first_run_with_on_dead_skip_unblocks_a_blocked_entity(
 ) -> None:
     shop = {"url": receiver.url(), "permanent_statuses": [422]}
     installation.configure({"shop": shop})
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     await connection.execute(INSERT, ("shop", 1, 2))
     assert (await run(installation))["dead"] == 1
-    receiver.answer = accept
+    receiver.responder = accept
     installation.configure({"shop": shop | {"on_dead": "skip"}})
     assert (await run(installation))["delivered"] == 1
 
@@ -471,11 +471,11 @@ async def test_redriven_job_is_overdue_only_one_run_interval_after_the_redrive(
 ) -> None:
     installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [422]}}, database={"visit_s": "5m"})
     await installation.command("sync")
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     await connection.execute(INSERT, ("shop", entities, 2))
     await connection.execute(WAITED, ("1 day",))
     await run(installation)
-    receiver.answer = accept
+    receiver.responder = accept
     await connection.execute(INSERT, ("shop", 0, 1))
     await run(installation)
     await installation.command("dead", "redrive", "--all", "--yes")

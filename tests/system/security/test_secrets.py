@@ -81,7 +81,7 @@ def configure(installation: Installation, receiver: Receiver, port: int) -> list
 async def test_no_output_of_the_relay_contains_a_secret(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = repeat
+    receiver.responder = repeat
     port = free_port()
     names = configure(installation, receiver, port)
     await installation.succeed("sync")

@@ -68,7 +68,7 @@ class SleepHarness:
         self.replicas: dict[str, Replica] = {}
         self._ports: dict[str, int] = {}
         self._client = client
-        receiver.answer = self._answer
+        receiver.responder = self._respond
 
     async def configure(
         self,
@@ -148,8 +148,8 @@ class SleepHarness:
 
     async def wake(self, database: str, replica: str = "one") -> None:
         url = f"http://127.0.0.1:{self._ports[replica]}/wake/{database}".removesuffix("/")
-        answer = await self._client.post(url, headers={"Authorization": f"Bearer {TOKEN}"})
-        assert answer.status_code == 202, answer.text
+        response = await self._client.post(url, headers={"Authorization": f"Bearer {TOKEN}"})
+        assert response.status_code == 202, response.text
 
     async def command(self, database: str, *arguments: str) -> None:
         """Runs a `relay` command for one database, and asserts that it succeeds."""
@@ -213,7 +213,7 @@ class SleepHarness:
         events = [each for replica in self.installation.replicas for each in replica.events]
         return [each for each in events if each["level"] not in {"debug", "info"}]
 
-    async def _answer(self, arrival: Arrival) -> web.StreamResponse:
+    async def _respond(self, arrival: Arrival) -> web.StreamResponse:
         job = self.jobs[json.loads(arrival.body)]
         job.arrivals.append(arrival)
         if job.hangs and len(job.arrivals) == 1:

@@ -32,7 +32,7 @@ class Mail:
 
     async def configure(self, dsns, way, *, retry_after_s=3_600, **settings):
         self._way = way
-        self.receiver.answer, limits = {
+        self.receiver.responder, limits = {
             "breaker": (status(503), {}),
             "retry-after": (status(503, Retry_After=str(retry_after_s)), {}),
             "rate": (accept, {"rate_per_s": 0.001}),
@@ -79,7 +79,7 @@ class Mail:
         return [name for name in databases if name not in sending]
 
     def repair(self):
-        self.receiver.answer = accept
+        self.receiver.responder = accept
         self._repaired.set()
         if self._way == "rate":
             self.sleepers.change("mail", rate_per_s=1_000)

@@ -26,11 +26,11 @@ async def held(sleepers, several):
 
 
 async def receive_retry_after(sleepers, name):
-    usual, sleepers.receiver.answer = sleepers.receiver.answer, status(503, Retry_After="3600")
+    usual, sleepers.receiver.responder = sleepers.receiver.responder, status(503, Retry_After="3600")
     await sleepers.insert(name)
     await sleepers.wake(name)
     await sleepers.until(name, "SELECT EXISTS (SELECT FROM outbox.attempt)")
-    sleepers.receiver.answer = usual
+    sleepers.receiver.responder = usual
 
 
 async def visit(sleepers, name):

@@ -21,12 +21,12 @@ async def refuse_for_an_hour(sleepers, database):
 
     Afterward, the receiver accepts jobs again.
     """
-    usual, sleepers.receiver.answer = sleepers.receiver.answer, status(503, Retry_After="3600")
+    usual, sleepers.receiver.responder = sleepers.receiver.responder, status(503, Retry_After="3600")
     before = len(sleepers.receiver.arrivals)
     await sleepers.insert(database)
     await sleepers.wake(database)
     await sleepers.receiver.wait_for(before + 1)
-    sleepers.receiver.answer = usual
+    sleepers.receiver.responder = usual
     await sleepers.asleep()
 
 
@@ -97,14 +97,14 @@ async def test_resume_now_command_does_not_end_a_retry_after_delay_that_began_af
 async def test_reload_with_on_dead_skip_unblocks_entities_in_a_sleeping_database(sleepers, dsns):
     await sleepers.configure(dsns, endpoints=None)
     await sleepers.start_asleep()
-    database, usual = min(dsns), sleepers.receiver.answer
-    sleepers.receiver.answer = status(500)
+    database, usual = min(dsns), sleepers.receiver.responder
+    sleepers.receiver.responder = status(500)
     await sleepers.insert(database, entity="order", max_attempts=1)
     behind = await sleepers.insert(database, entity="order")
     await sleepers.wake(database)
     await sleepers.until(database, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'dead'")
     await sleepers.asleep()
-    sleepers.receiver.answer = usual
+    sleepers.receiver.responder = usual
 
     sleepers.change("shop", on_dead="skip")
 

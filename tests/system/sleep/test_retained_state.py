@@ -18,18 +18,18 @@ AN_HOUR_PASSES = "UPDATE outbox.destination SET failing_since = failing_since - 
 
 @pytest.fixture(autouse=True)
 def _slow_receiver(sleepers):
-    usual = sleepers.receiver.answer
+    usual = sleepers.receiver.responder
 
     async def slowly(arrival):
         await asyncio.sleep(REQUEST_S)
         return await usual(arrival)
 
-    sleepers.receiver.answer = slowly
+    sleepers.receiver.responder = slowly
 
 
 async def fail_once(sleepers, database):
     """Makes a job fail its only attempt, and waits until the database sleeps."""
-    before = len(sleepers.receiver.answered)
+    before = len(sleepers.receiver.completed)
     await sleepers.insert(database, failures=1, max_attempts=1)
     await sleepers.wake(database)
     await sleepers.receiver.wait_for(before + 1)

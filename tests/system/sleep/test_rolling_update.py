@@ -33,21 +33,21 @@ def begin_stop(sleepers):
     """
 
     async def begin(name):
-        answer, arrived, answering = sleepers.receiver.answer, asyncio.Event(), asyncio.Event()
+        original_responder, arrived, may_respond = sleepers.receiver.responder, asyncio.Event(), asyncio.Event()
 
         async def held(arrival):
-            sleepers.receiver.answer = answer
+            sleepers.receiver.responder = original_responder
             arrived.set()
-            await answering.wait()
-            return await answer(arrival)
+            await may_respond.wait()
+            return await original_responder(arrival)
 
-        sleepers.receiver.answer = held
+        sleepers.receiver.responder = held
         await sleepers.insert(name, entity="a")
         await sleepers.wake(name, "old")
         await asyncio.wait_for(arrived.wait(), 30)
         sleepers.replicas["old"].signal(signal.SIGTERM)
         await sleepers.replicas["old"].event("stopping")
-        return answering
+        return may_respond
 
     return begin
 
@@ -56,9 +56,9 @@ async def test_stopping_replica_wakes_another_replica_for_its_remaining_jobs(sle
     await sleepers.configure(single)
     await sleepers.start_asleep()
     old = await old_replica(sleepers, sleepers.address())
-    answering = await begin_stop(SINGLE)
+    may_respond = await begin_stop(SINGLE)
     left = await sleepers.insert(SINGLE, entity="a")
-    answering.set()
+    may_respond.set()
     await left.delivered()
     assert (await old.ended(), sleepers.complaints()) == (0, [])
 
@@ -67,7 +67,7 @@ async def test_stopping_replica_retries_a_forwarded_wake_request_that_is_routed_
     sleepers, several, begin_stop
 ):
     async def balance(arrival):
-        async with client(sleepers.address("one" if service.answered else "old")) as replica:
+        async with client(sleepers.address("one" if service.completed else "old")) as replica:
             return web.Response(status=(await replica.post(arrival.path, headers=dict(arrival.headers))).status_code)
 
     await sleepers.configure(several("north", "south"))
@@ -85,7 +85,7 @@ async def test_stopping_replica_retries_a_forwarded_wake_request_that_is_routed_
 async def test_last_replica_exits_cleanly_and_logs_wake_failed_if_wake_url_is_unreachable(sleepers, single, begin_stop):
     await sleepers.configure(single)
     old = await old_replica(sleepers, f"http://127.0.0.1:{free_port()}")
-    answering = await begin_stop(SINGLE)
+    may_respond = await begin_stop(SINGLE)
     await sleepers.insert(SINGLE, entity="a")
-    answering.set()
+    may_respond.set()
     assert (await old.ended(), [each["event"] for each in sleepers.complaints()]) == (0, ["wake_failed"])

@@ -43,24 +43,24 @@ async def test_suspended_server_keeps_the_replica_ready_and_causes_no_warning_or
     # The job is due only after the next visit could have begun, so nothing delivers it before the server stops.
     job = await sleepers.insert(SINGLE, after_s=1 if by == "visit" else 0)
     sleepers.proxy.delay_s = delay_s
-    answers = set()
+    statuses = set()
 
     async def suspend():
         await sleepers.asleep()
         return await sleepers.proxy.suspend()
 
     async def is_delivered():
-        answers.add((await sleepers.get("/readyz")).status_code)
+        statuses.add((await sleepers.get("/readyz")).status_code)
         return job.accepted and sleepers.proxy.starts
 
     await eventually(suspend)
     if by == "request":
-        answers.add((await sleepers.get("/readyz")).status_code)
+        statuses.add((await sleepers.get("/readyz")).status_code)
         assert own.pid is None
         await sleepers.wake(SINGLE)
     await eventually(is_delivered)
     await sleepers.asleep()
 
-    assert (answers, sleepers.proxy.starts, job.attempts) == ({200}, 1, [1])
+    assert (statuses, sleepers.proxy.starts, job.attempts) == ({200}, 1, [1])
     assert await run(dsn, "SELECT status, attempts FROM outbox.job") == [("done", 1)] * 2
     assert sleepers.complaints() == []

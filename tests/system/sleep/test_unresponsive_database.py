@@ -14,18 +14,18 @@ LONG_S = 2 * WAIT_TIMEOUT_S
 async def test_unresponsive_database_gives_up_its_max_awake_slot_and_is_woken_later(sleepers, several):
     await sleepers.configure(several("silent", "healthy"), database={"max_awake": 1, "connect_timeout_s": LONG_S})
     await sleepers.start_asleep()
-    [dbname], answers = sleepers.dbnames("silent"), asyncio.Event()
+    [dbname], may_respond = sleepers.dbnames("silent"), asyncio.Event()
 
     async def hold(link, _reply):
         if link.dbname == dbname:
-            await answers.wait()
+            await may_respond.wait()
 
     sleepers.proxy.hook = hold
     waiting = await sleepers.insert("silent")
     await sleepers.wake("silent")
     await eventually(lambda: sleepers.proxy.open(dbname), "the silent database has the place")
     await sleepers.deliver("healthy")
-    answers.set()
+    may_respond.set()
     await waiting.delivered()
     assert sleepers.complaints() == []
 
@@ -47,16 +47,16 @@ async def test_locked_database_gives_up_its_max_awake_slot_without_a_warning(sle
 async def test_database_that_cannot_record_an_outcome_stays_awake_and_another_sleeps_instead(sleepers, several, lock):
     await sleepers.configure(several("locked", "busy", "waiting"), database={"max_awake": 2})
     await sleepers.start_asleep()
-    answer = sleepers.receiver.answer
+    original_responder = sleepers.receiver.responder
 
     async with await psycopg.AsyncConnection.connect(sleepers.dsns["locked"]) as locker:
 
         async def lock_first(arrival):
-            sleepers.receiver.answer = answer
+            sleepers.receiver.responder = original_responder
             await locker.execute(lock)
-            return await answer(arrival)
+            return await original_responder(arrival)
 
-        sleepers.receiver.answer = lock_first
+        sleepers.receiver.responder = lock_first
         await sleepers.deliver("locked")
         await sleepers.deliver("busy")
         waiting = await sleepers.insert("waiting")

@@ -16,7 +16,7 @@ from tests.unit.config.snippets import entry
 
 
 @pytest.mark.parametrize(
-    ("value", "sentence"),
+    ("value", "message"),
     [
         ('"a {topik}"', "at character 3: unknown field; the fields are paths such as {$.total}, and {topic}"),
         ('"{}"', "unknown field"),
@@ -37,14 +37,14 @@ from tests.unit.config.snippets import entry
     ],
     ids=lambda each: each[:20],
 )
-def test_invalid_body_value_is_rejected_with_its_line_number(refused, value, sentence):
+def test_invalid_body_value_is_rejected_with_its_line_number(refused, value, message):
     [line] = refused(entry("body:", "  first: 1", "  list:", "    - 1", f"    - {value}"))
     assert line.startswith("relay.yaml:11: destinations.chat.requests.a.*.body.list[1]")
-    assert sentence in line
+    assert message in line
 
 
 @pytest.mark.parametrize(
-    ("lines", "sentence"),
+    ("lines", "message"),
     [
         (["body:"], "body: is empty; write the body"),
         (["body: {a: {database}}"], "put text that contains a field or a comma in quotes"),
@@ -61,9 +61,9 @@ def test_invalid_body_value_is_rejected_with_its_line_number(refused, value, sen
         (['content_type: "a/b; c\\r\\nX: 1"'], "expected a media type"),
     ],
 )
-def test_invalid_body_settings_are_rejected_with_advice(refused, lines, sentence):
+def test_invalid_body_settings_are_rejected_with_advice(refused, lines, message):
     [line] = refused(entry(*lines))
-    assert (line.startswith("relay.yaml:7: "), sentence in line) == (True, True)
+    assert (line.startswith("relay.yaml:7: "), message in line) == (True, True)
 
 
 def test_ping_body_template_cannot_use_the_entity_key(refused):

@@ -118,7 +118,7 @@ def test_sqlalchemy_driver_suffix_in_the_scheme_is_ignored(loaded: Load, scheme:
 
 
 @pytest.mark.parametrize(
-    ("dsn", "sentence"),
+    ("dsn", "message"),
     [
         ("postgresql://relay:hunter2@h/app?charset=utf8", "has the parameter charset, which libpq does not support"),
         ("postgresql+asyncpg://relay:hunter2@h/app?sslmode=require&charset=utf8", "has the parameter charset,"),
@@ -148,9 +148,9 @@ def test_sqlalchemy_driver_suffix_in_the_scheme_is_ignored(loaded: Load, scheme:
         ("postgresql+psycopg://relay:hunter2@ss@h/app", "percent-encode"),
     ],
 )
-def test_invalid_dsn_error_names_the_cause_without_the_password(refused: LoadErrors, dsn: str, sentence: str) -> None:
+def test_invalid_dsn_error_names_the_cause_without_the_password(refused: LoadErrors, dsn: str, message: str) -> None:
     [line] = refused("", RELAY_DATABASE_DSN=dsn)
-    assert sentence in line
+    assert message in line
     assert "hunter2" not in line
 
 

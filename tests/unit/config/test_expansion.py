@@ -18,7 +18,7 @@ def repeated(value: str, levels: int) -> str:
 
 
 @pytest.mark.parametrize(
-    ("value", "levels", "sentence"),
+    ("value", "levels", "message"),
     [
         ("x" * 1_500, 5, "aliases (*…) expand to more than 16 MiB of text"),
         (f"{{{'k' * 1_000}: 1}}", 5, "aliases (*…) expand to more than 16 MiB of text"),
@@ -29,7 +29,7 @@ def repeated(value: str, levels: int) -> str:
     ids=["text", "keys", "constant", "secrets", "fields"],
 )
 def test_body_with_excessive_alias_expansion_is_rejected_using_little_memory(
-    refused: LoadErrors, value: str, levels: int, sentence: str
+    refused: LoadErrors, value: str, levels: int, message: str
 ) -> None:
     tracemalloc.start()
     try:
@@ -37,7 +37,7 @@ def test_body_with_excessive_alias_expansion_is_rejected_using_little_memory(
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert sentence in line
+    assert message in line
     assert peak < 30e6
 
 

@@ -81,7 +81,7 @@ def test_an_error_shows_the_value_and_what_is_allowed(refused: LoadErrors, text:
 
 
 @pytest.mark.parametrize(
-    ("text", "path", "sentence"),
+    ("text", "path", "message"),
     [
         ("topics: ['order*']", "topics[0]", f"'order*': {TOPIC}"),
         ("topics: ['*.paid']", "topics[0]", f"'*.paid': {TOPIC}"),
@@ -102,12 +102,12 @@ def test_an_error_shows_the_value_and_what_is_allowed(refused: LoadErrors, text:
         ("secrets: [{env: S}]", "secrets", "1 listed, but destinations.a.signed is false; remove one of the two"),
     ],
 )
-def test_an_error_in_a_destination_names_its_line(refused: LoadErrors, text: str, path: str, sentence: str) -> None:
-    assert f"relay.yaml:5: destinations.a.{path}: {sentence}" in refused(f"{UNSIGNED}    {text}\n")
+def test_an_error_in_a_destination_names_its_line(refused: LoadErrors, text: str, path: str, message: str) -> None:
+    assert f"relay.yaml:5: destinations.a.{path}: {message}" in refused(f"{UNSIGNED}    {text}\n")
 
 
 @pytest.mark.parametrize(
-    ("url", "sentence"),
+    ("url", "message"),
     [
         ("ftp://a.example", "scheme 'ftp' is not supported: write https://…"),
         ("a.example/x", "scheme '' is not supported: write https://…"),
@@ -132,9 +132,9 @@ def test_an_error_in_a_destination_names_its_line(refused: LoadErrors, text: str
         ),
     ],
 )
-def test_unusable_url_is_rejected(refused: LoadErrors, url: str, sentence: str) -> None:
+def test_unusable_url_is_rejected(refused: LoadErrors, url: str, message: str) -> None:
     assert refused(f"destinations: {{a: {{url: '{url}', signed: false}}}}") == [
-        f"relay.yaml:1: destinations.a.url: {sentence}"
+        f"relay.yaml:1: destinations.a.url: {message}"
     ]
 
 

@@ -31,7 +31,7 @@ def test_portal_url_is_normalized_to_a_browser_origin_and_base_path(tmp_path, ur
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "sentence"),
+    ("key", "value", "message"),
     [
         ("url", None, "is required"),
         ("url", "http://app.example", "use https"),
@@ -46,8 +46,8 @@ def test_portal_url_is_normalized_to_a_browser_origin_and_base_path(tmp_path, ur
         ("link_s", "2d", "86400"),
     ],
 )
-def test_invalid_portal_setting_is_rejected_with_its_name(tmp_path, key, value, sentence):
-    with pytest.raises(ConfigError, match=rf"portal\.{key}.*{sentence}"):
+def test_invalid_portal_setting_is_rejected_with_its_name(tmp_path, key, value, message):
+    with pytest.raises(ConfigError, match=rf"portal\.{key}.*{message}"):
         resolved(tmp_path, {"url": URL, key: value})
 
 

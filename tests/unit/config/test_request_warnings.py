@@ -13,7 +13,7 @@ def in_body(*lines: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("line", "sentence"),
+    ("line", "message"),
     [
         ("channel: #hunter2", "is empty, since YAML reads # as the start of a comment"),
         ("- #hunter2", "is empty, since"),
@@ -31,10 +31,10 @@ def in_body(*lines: str) -> str:
         ("unfurl_links: no", "is read as a string, not a boolean"),
     ],
 )
-def test_body_value_altered_by_yaml_parsing_loads_with_a_warning(loaded: Load, line: str, sentence: str) -> None:
+def test_body_value_altered_by_yaml_parsing_loads_with_a_warning(loaded: Load, line: str, message: str) -> None:
     [found] = warnings(loaded(in_body(line)))
     assert "relay.yaml:8: destinations.chat.requests.a.*.body" in found
-    assert sentence in found
+    assert message in found
     assert "hunter2" not in found
 
 

@@ -10,7 +10,7 @@ WHEN = "when: {path: $.a, eq: true}"
 
 
 @pytest.mark.parametrize(
-    ("topic", "entry", "key", "sentence"),
+    ("topic", "entry", "key", "message"),
     [
         ("a.*", "method: GET", "method", "must be 'POST', 'PUT', 'PATCH' or 'DELETE'"),
         ("a.*", "methd: PUT", "methd", "did you mean method?"),
@@ -42,10 +42,10 @@ WHEN = "when: {path: $.a, eq: true}"
         ("relay.ping", "method: PATCH, path: /all", "path", "would overwrite"),
     ],
 )
-def test_invalid_requests_entry_is_rejected_with_its_line_number(refused, topic, entry, key, sentence):
+def test_invalid_requests_entry_is_rejected_with_its_line_number(refused, topic, entry, key, message):
     [line] = refused(f"{SEARCH}    requests:\n      {topic}: {{{entry}}}\n      a.all: {{method: PUT, path: /all}}\n")
     assert line.startswith(f"relay.yaml:7: destinations.search.requests.{topic}.{key}: ")
-    assert sentence in line
+    assert message in line
 
 
 def test_reload_detects_changed_requests_and_ignores_their_order(loaded):

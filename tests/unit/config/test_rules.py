@@ -35,7 +35,7 @@ def test_invalid_filter_is_rejected_with_its_line_number(refused: LoadErrors) ->
 
 
 @pytest.mark.parametrize(
-    ("number", "sentence"),
+    ("number", "message"),
     [
         ("01234", "number with a leading zero"),
         ("1234567890.123456789", "would be rounded"),
@@ -43,13 +43,13 @@ def test_invalid_filter_is_rejected_with_its_line_number(refused: LoadErrors) ->
     ],
 )
 def test_filter_rejects_numbers_with_leading_zeros_or_precision_loss(
-    refused: LoadErrors, number: str, sentence: str
+    refused: LoadErrors, number: str, message: str
 ) -> None:
     written = f"{{path: $.a, in: [1, {number}]}}"
     [line] = refused(f"{SHOP}    filter: {written}\n")
     assert line.startswith("relay.yaml:5: destinations.shop.filter.in[1]: ")
-    assert sentence in line
-    with pytest.raises(ConfigError, match=sentence):
+    assert message in line
+    with pytest.raises(ConfigError, match=message):
         read_filter("--filter", written, print)
 
 

@@ -41,12 +41,10 @@ def test_one_invalid_destination_prevents_loading(refused: LoadErrors, settings:
 def test_invalid_destinations_are_skipped_if_configured(loaded: Load, tmp_path: Path, settings: str, why: str) -> None:
     found = loaded(SKIP + DESTINATIONS % settings)
     assert [each.name for each in found.resolved_destinations()] == ["good"]
-    [(name, sentence)] = found.broken_destinations().items()
+    [(name, message)] = found.broken_destinations().items()
     assert name == "bad"
-    assert sentence.startswith(f"{tmp_path}/relay.yaml:4: destinations.bad.{why}")
-    assert [
-        each for each in warnings(found) if each == f"{sentence}; replicas skip this destination, and its jobs wait"
-    ]
+    assert message.startswith(f"{tmp_path}/relay.yaml:4: destinations.bad.{why}")
+    assert [each for each in warnings(found) if each == f"{message}; replicas skip this destination, and its jobs wait"]
     assert found.destination_names() == {"good", "bad"}
 
 

@@ -8,7 +8,7 @@ SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: fals
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "sentence"),
+    ("key", "value", "message"),
     [
         ("success_statuses", "[404]", "299"),
         ("rate_limit_statuses", "[200]", "400"),
@@ -24,10 +24,10 @@ SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: fals
         ),
     ],
 )
-def test_out_of_range_or_conflicting_status_is_rejected(refused, key, value, sentence):
+def test_out_of_range_or_conflicting_status_is_rejected(refused, key, value, message):
     [line] = refused(f"{SHOP}    {key}: {value}\n")
     assert line.startswith(f"relay.yaml:5: destinations.shop.{key}")
-    assert sentence in line
+    assert message in line
 
 
 def test_destination_inherits_status_lists_and_can_override_them_with_an_empty_list(loaded):

@@ -12,7 +12,7 @@ PLACES = ["    success_when: %s\n", "    requests: {a: {success_when: %s}}\n"]
 
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize(
-    ("check", "sentence"),
+    ("check", "message"),
     [
         ("ok", "expected a condition"),
         ("{statuses: [200]}", "expected a condition"),
@@ -28,10 +28,10 @@ PLACES = ["    success_when: %s\n", "    requests: {a: {success_when: %s}}\n"]
         ("{path: $.a, eq: 0.10000000000000000001}", "success_when.eq"),
     ],
 )
-def test_invalid_success_when_condition_is_rejected(refused, place, check, sentence):
+def test_invalid_success_when_condition_is_rejected(refused, place, check, message):
     [line] = refused(SHOP + place % check)
     assert line.startswith("relay.yaml:5: destinations.shop.")
-    assert sentence in line
+    assert message in line
 
 
 def test_payload_filter_rejects_the_contains_operator(refused):

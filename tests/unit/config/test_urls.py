@@ -22,7 +22,7 @@ def with_url(url: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("url", "sentence"),
+    ("url", "message"),
     [
         ("https://i❤.ws/hook", "i❤.ws is not a valid host name; write xn--i-7iq.ws"),
         ("https://exam\u00adple.com/", "exam\\xadple.com is not a valid host name; write example.com"),
@@ -38,8 +38,8 @@ def with_url(url: str) -> str:
     ],
     ids=lambda value: value[:24],
 )
-def test_unusable_url_is_rejected_with_advice(refused: LoadErrors, url: str, sentence: str) -> None:
-    assert refused(with_url(url)) == [f"relay.yaml:1: destinations.a.url: {sentence}"]
+def test_unusable_url_is_rejected_with_advice(refused: LoadErrors, url: str, message: str) -> None:
+    assert refused(with_url(url)) == [f"relay.yaml:1: destinations.a.url: {message}"]
 
 
 @pytest.mark.parametrize(

@@ -51,6 +51,6 @@ EVERYWHERE = cluster("yyy")
 def test_each_citus_cluster_setup_produces_exactly_one_check_result(
     found: Cluster, served: ServedNodes, level: str, words: str
 ) -> None:
-    [verdict] = check_cluster(found, served)
-    assert verdict[0] == level
-    assert words in verdict[1]
+    [finding] = check_cluster(found, served)
+    assert finding[0] == level
+    assert words in finding[1]

@@ -15,19 +15,19 @@ HOUR_S, PATIENCE_S = 3_600, 30
 
 
 class Provider:
-    """A fake identity provider. Each fetch blocks until it can take a token or an exception from `answers`."""
+    """A fake identity provider. Each fetch blocks until it can take a token or an exception from `results`."""
 
-    def __init__(self, *answers, **options):
-        self.calls, self.faults, self.answers = queue.Queue(), queue.Queue(), queue.Queue()
-        for each in answers:
-            self.answers.put(each)
+    def __init__(self, *results, **options):
+        self.calls, self.faults, self.results = queue.Queue(), queue.Queue(), queue.Queue()
+        for each in results:
+            self.results.put(each)
         self.tokens = TokenCache("Cloud", lambda: self._fetch, self.faults.put, **options)
 
     def _fetch(self, key):
         self.calls.put((key, threading.current_thread()))
-        if isinstance(answer := self.answers.get(), Exception):
-            raise answer
-        return answer
+        if isinstance(result := self.results.get(), Exception):
+            raise result
+        return result
 
     async def called(self):
         return await asyncio.to_thread(self.calls.get, timeout=PATIENCE_S)
@@ -41,7 +41,7 @@ async def test_concurrent_requests_from_all_threads_share_one_token_fetch():
     here = asyncio.gather(*(provider.get() for _ in range(1_000)))
     there = asyncio.create_task(asyncio.to_thread(asyncio.run, provider.get()))
     _, thread = await provider.called()
-    provider.answers.put(Token("one", HOUR_S))
+    provider.results.put(Token("one", HOUR_S))
     assert {*await here, await there} == {"one"}
     assert provider.calls.empty()
     assert thread.daemon
@@ -59,7 +59,7 @@ async def test_cached_token_stays_in_use_while_its_renewal_hangs_or_fails():
     provider.tokens.renew_rejected("a")
     await provider.called(), await provider.called()
     assert await provider.get(wait_s=0) == "one"
-    provider.answers.put(IdentityError("down"))
+    provider.results.put(IdentityError("down"))
     assert await asyncio.to_thread(provider.faults.get, timeout=PATIENCE_S) == "down"
     assert await provider.get(wait_s=0) == "one"
 
@@ -75,7 +75,7 @@ async def test_slow_provider_causes_a_timeout_error_and_its_late_token_is_still_
     provider = Provider()
     with pytest.raises(IdentityError, match=r"^Cloud has not responded within 0\.01 s; check that this process can"):
         await provider.get(wait_s=0.01)
-    provider.answers.put(Token("late", HOUR_S))
+    provider.results.put(Token("late", HOUR_S))
     assert await provider.get() == "late"
     assert provider.calls.qsize() == 1
 
@@ -91,8 +91,8 @@ async def test_unused_token_is_dropped_and_its_renewal_thread_exits():
     getting = asyncio.create_task(provider.get())
     await provider.called()
     [thread] = [each for each in set(threading.enumerate()) - before if each.name == "database tokens"]
-    provider.answers.put(Token("one", 2))
-    provider.answers.put(Token("two", HOUR_S))
+    provider.results.put(Token("one", 2))
+    provider.results.put(Token("two", HOUR_S))
     await getting
     await asyncio.to_thread(thread.join, PATIENCE_S)
     assert (thread.is_alive(), provider.calls.empty()) == (False, True)

@@ -36,7 +36,7 @@ class Replica(PolicyHarness):
         self.fleet, self.is_alive = fleet, True
         self.in_flight = Counter[str]()
         #: The duration of each request, and the number of requests that this replica has started.
-        self.answer_s, self.attempts = fleet.answer_s, 0
+        self.latency_s, self.attempts = fleet.latency_s, 0
         self._is_claiming, self._timer_s = False, math.inf
         self.flag.on_commit_latency(self.now_s, CommitLatency(server=1, seconds=fleet.commit_s))
         if fleet.notifies:
@@ -94,7 +94,7 @@ class Replica(PolicyHarness):
         else:
             self.policy.on_batch_claim(claim, ClaimResult(jobs, []))
         if jobs:
-            self.after(self.answer_s, partial(self._settle, jobs))
+            self.after(self.latency_s, partial(self._settle, jobs))
 
     def _settle(self, jobs: Sequence[Job]) -> None:
         self.fleet.statements += _SETTLE
@@ -114,9 +114,9 @@ class Fleet:
     """A group of idle replicas. Until `heartbeat` is called, each replica claims as if it were the only one."""
 
     def __init__(
-        self, replicas: int, destinations: Sequence[Destination] = (SHOP,), *, notifies: bool, answer_s: float = 0.01
+        self, replicas: int, destinations: Sequence[Destination] = (SHOP,), *, notifies: bool, latency_s: float = 0.01
     ) -> None:
-        self.notifies, self.answer_s = notifies, answer_s
+        self.notifies, self.latency_s = notifies, latency_s
         self.commit_s = 0.0 if notifies else 0.004
         self.now_s, self.rng = 2_000.0, random.Random(1)
         self.due = {each.name: deque[Job]() for each in destinations}

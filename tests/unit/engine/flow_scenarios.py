@@ -106,7 +106,7 @@ class _Receiver:
                 return self._workers_s[0] <= now_s + 1
         return True
 
-    def answer(self, now_s, job):
+    def respond(self, now_s, job):
         """Returns the status, the Retry-After and the duration."""
         world, noise, begins_s = self._world, self._world.noise, max(now_s, self._workers_s[0])
         takes_s = (world.slow_s if self._has("slow", begins_s) else world.takes_s) * self._rng.uniform(0.7, 1.3)
@@ -214,8 +214,8 @@ class ScenarioRun:
             if not retry:
                 self._waits_s.append((now_s, now_s - job.created_s))
             job.attempts += 1
-            request, answer = sender.take(now_s, retry=retry), self._receiver.answer(now_s, job)
-            self._at(now_s + answer[2], partial(self._end, sender, request, job, *answer))
+            request, response = sender.take(now_s, retry=retry), self._receiver.respond(now_s, job)
+            self._at(now_s + response[2], partial(self._end, sender, request, job, *response))
         wait_s = sender.ready_in_s(now_s)
         if wait_s and not now_s < self._timer_s <= now_s + wait_s + 0.001:
             self._timer_s = now_s + wait_s + 0.001

@@ -45,7 +45,9 @@ class Replica(PolicyHarness):
         [claim] = self.policy.due_claims()
         return claim
 
-    def answer(self, claim, found: int = 0, *, rows: int | None = None, needed_bytes: int = 0, left=None) -> None:
+    def complete_claim(
+        self, claim, found: int = 0, *, rows: int | None = None, needed_bytes: int = 0, left=None
+    ) -> None:
         """Completes a claim that started `found` jobs for `shop` and scanned `rows` rows (by default, `found`)."""
         rows = found if rows is None else rows
         if isinstance(claim, FastClaim):
@@ -59,7 +61,7 @@ class Replica(PolicyHarness):
         self.policy.wake("shop")
         claim = self.plan()
         self.now_s += took_s
-        self.answer(claim, found, **result)
+        self.complete_claim(claim, found, **result)
         return claim
 
     def pauses_s(self) -> list[float]:
@@ -69,7 +71,7 @@ class Replica(PolicyHarness):
             pauses_s.append(pause_s)
             assert len(pauses_s) < 100
             self.now_s += pause_s
-            self.answer(self.plan())
+            self.complete_claim(self.plan())
         return pauses_s
 
     def scout(self, name: str = "shop", before: Cursor = START) -> None:
@@ -82,7 +84,7 @@ def idle_replica(*destinations: Destination, free: int = 64) -> Replica:
     replica = Replica(destinations or (SHOP,), free=free)
     replica.announce()
     while replica.policy.next_claim_in_s() < math.inf:
-        replica.answer(replica.plan())
+        replica.complete_claim(replica.plan())
     return replica
 
 
@@ -159,7 +161,7 @@ def test_notify_during_a_claim_triggers_another_claim_immediately(free: int, kin
     claim = replica.plan()
     assert isinstance(claim, kind)
     replica.policy.wake("shop")
-    replica.answer(claim)
+    replica.complete_claim(claim)
     assert replica.pauses_s() == [0.0]
 
 
@@ -212,13 +214,13 @@ def test_claim_covers_at_most_50_destinations_with_woken_destinations_first() ->
     for _ in range(3):
         claim = replica.plan()
         claimed.append(names(claim))
-        replica.answer(claim)
+        replica.complete_claim(claim)
     assert [len(each) for each in claimed] == [50, 50, 20]
     assert [name for each in claimed for name in each] == list(replica.served)
     for name in replica.served:
         replica.policy.wake(name)
     for _ in range(3):
-        replica.answer(replica.plan())
+        replica.complete_claim(replica.plan())
     replica.now_s += 1.0
     replica.policy.wake("119")
     assert names(replica.plan())[0] == "119"
@@ -267,7 +269,7 @@ def test_removed_destination_gets_no_more_claims() -> None:
     replica = Replica()
     claim = replica.plan()
     replica.served.replace([])
-    replica.answer(claim, found=8)
+    replica.complete_claim(claim, found=8)
     assert (replica.policy.next_claim_in_s(), replica.more) == (math.inf, {})
 
 
@@ -276,7 +278,7 @@ def test_destination_removed_between_two_due_claims_is_left_out_of_the_second() 
     claims = replica.policy.due_claims()
     first = next(claims)
     replica.served.replace([MAIL])
-    replica.answer(first)
+    replica.complete_claim(first)
     assert list(claims) == []
 
 
@@ -288,7 +290,7 @@ def test_destination_removed_and_added_again_during_a_claim_gets_a_new_claim(fre
     assert isinstance(claim, kind)
     replica.served.replace([])
     replica.served.replace([SHOP])
-    replica.answer(claim)
+    replica.complete_claim(claim)
     assert names(replica.plan()) == ["shop"]
 
 
@@ -497,7 +499,7 @@ def test_constantly_woken_destinations_do_not_starve_other_destinations() -> Non
     replica, served = Replica([replace(SHOP, name=f"shop-{number}") for number in range(200)]), set()
     for _ in range(8):
         claim = replica.plan()
-        replica.answer(claim)
+        replica.complete_claim(claim)
         served.update(names(claim))
         for name in names(claim):
             replica.policy.wake(name)

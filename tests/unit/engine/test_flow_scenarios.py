@@ -19,7 +19,7 @@ NOISES = {
     "a topic hangs": Noise(HANGS, 1 / 7, of_topic=True),
     **{f"a topic gets {status}": Noise(status, 1 / 7, of_topic=True) for status in (500, 502, 503, 504, 524)},
     "a large topic gets 502": Noise(502, 1 / 3, of_topic=True),
-    **{f"one server of three answers {status}": Noise(status, 1 / 3) for status in (500, 502, 503)},
+    **{f"one server of three returns {status}": Noise(status, 1 / 3) for status in (500, 502, 503)},
 }
 
 

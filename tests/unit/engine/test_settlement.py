@@ -16,7 +16,7 @@ REFUSED = RequestError(ErrorClass.CONNECT, "connection refused")
 EARLY_TRY = replace(JOB, attempts=2, retry_state=RetryState(planned_s=3_600.0, is_early=True))
 
 
-def answer(status: int, **headers: str) -> Response:
+def make_response(status: int, **headers: str) -> Response:
     return Response(status, {name.replace("_", "-"): value for name, value in headers.items()}, b"the answer")
 
 
@@ -25,7 +25,7 @@ def settle(job: Job, result: Response | RequestError, destination: Destination =
 
 
 def test_delivered_job_is_done_with_no_failure_recorded() -> None:
-    assert settle(JOB, answer(204)) == Settlement(JOB, "done", http_status=204)
+    assert settle(JOB, make_response(204)) == Settlement(JOB, "done", http_status=204)
 
 
 def test_failed_job_is_rescheduled_with_the_backoff_for_its_attempt_number() -> None:
@@ -34,7 +34,7 @@ def test_failed_job_is_rescheduled_with_the_backoff_for_its_attempt_number() -> 
 
 
 def test_retry_after_header_lengthens_the_retry_delay() -> None:
-    assert settle(JOB, answer(503, retry_after="60")).delay_s == 60
+    assert settle(JOB, make_response(503, retry_after="60")).delay_s == 60
 
 
 def test_credentials_echoed_in_a_response_are_redacted_before_storage() -> None:
@@ -61,7 +61,7 @@ def test_job_already_past_max_attempts_is_dead_after_a_failure() -> None:
 
 
 def test_permanent_status_makes_the_job_dead_immediately() -> None:
-    settled = settle(JOB, answer(422), replace(SHOP, permanent_statuses=frozenset({422})))
+    settled = settle(JOB, make_response(422), replace(SHOP, permanent_statuses=frozenset({422})))
     assert settled.status == "dead"
     assert settled.failure is not None
     assert settled.failure.detail == "422 Unprocessable Entity"
@@ -105,7 +105,7 @@ def test_relay_event_whose_request_cannot_be_built_is_dead_even_on_an_uncounted_
 
 
 def test_410_pauses_the_destination_and_does_not_count_as_an_attempt() -> None:
-    settled = settle(replace(JOB, attempts=12), answer(410))
+    settled = settle(replace(JOB, attempts=12), make_response(410))
     assert (settled.status, settled.counts_as_attempt, settled.pauses_destination, settled.delay_s) == (
         "pending",
         False,
@@ -116,7 +116,7 @@ def test_410_pauses_the_destination_and_does_not_count_as_an_attempt() -> None:
 
 
 def test_failure_records_the_response_status_body_and_duration() -> None:
-    failure = settle(JOB, answer(500)).failure
+    failure = settle(JOB, make_response(500)).failure
     assert failure is not None
     assert failure.error_class is ErrorClass.STATUS
     assert (failure.status, failure.response, failure.duration_s) == (500, b"the answer", 0.5)
@@ -129,7 +129,9 @@ def test_failure_without_a_response_records_the_error_class_and_detail() -> None
     assert (failure.detail, failure.status, failure.response) == ("connection refused", None, b"")
 
 
-results = st.builds(answer, st.integers(100, 599)) | st.builds(RequestError, st.sampled_from(ErrorClass), st.text())
+results = st.builds(make_response, st.integers(100, 599)) | st.builds(
+    RequestError, st.sampled_from(ErrorClass), st.text()
+)
 
 
 @given(results, st.integers(1, 20), st.none() | st.integers(1, 20), st.floats(0, 1, exclude_max=True))

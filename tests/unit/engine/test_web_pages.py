@@ -15,9 +15,9 @@ SHOP = Destination("shop", "https://shop.example/", requests=(RequestTemplate("*
 PAGE, PLAIN = Response(200, {}, b"<html>"), Response(200, {}, b"OK")
 
 
-def attempt(answer, tally):
+def attempt(response, tally):
     async def send(*_request):
-        return answer
+        return response
 
     with pytest.raises(StopIteration):
         new_deliverer(send, counters=tally).deliver(JOB, SHOP).send(None)
@@ -29,12 +29,12 @@ def test_html_detection_adds_two_function_calls_to_a_successful_non_html_respons
 
 
 @pytest.mark.parametrize(
-    "answer",
+    "response",
     [Response(404, {}, b"<html>"), Response(404, {}, b""), Response(202, {"x-amzn-waf-action": "challenge"}, b"")],
 )
-def test_only_delivered_2xx_responses_are_counted_as_html_or_non_html_successes(answer):
+def test_only_delivered_2xx_responses_are_counted_as_html_or_non_html_successes(response):
     tally = Counters(["shop"])
-    attempt(answer, tally)
+    attempt(response, tally)
     counts = tally.by_destination["shop"]
     assert (counts.web_pages, counts.last_plain_success_s < 0) == (0, True)
 

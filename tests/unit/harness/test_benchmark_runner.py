@@ -76,8 +76,8 @@ def test_benchmark_parameters_become_command_line_options(
 
 
 def test_benchmark_that_reports_errors_exits_with_code_1(echo: Callable) -> None:
-    code, [sentence, line] = echo("--lost-jobs", "1", "--json")
-    assert (code, sentence, json.loads(line)["ok"]) == (1, "FAILED: job 0 is lost", False)
+    code, [message, line] = echo("--lost-jobs", "1", "--json")
+    assert (code, message, json.loads(line)["ok"]) == (1, "FAILED: job 0 is lost", False)
 
 
 def test_every_listed_benchmark_has_a_module() -> None:

@@ -78,7 +78,7 @@ async def test_unanswered_request_overlaps_the_next_unless_the_sender_disconnect
         await receiver.wait_arrived(job)
         return writer
 
-    receiver.answer = never_respond
+    receiver.responder = never_respond
     first = await send(1)
     if gives_up:
         first.close()

@@ -17,7 +17,7 @@ class FakeResolver:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.asked: list[str] = []
-        self.answers: dict[str, list[str]] = {}
+        self.records: dict[str, list[str]] = {}
         self.released = threading.Event()
         self._original = socket.getaddrinfo
         monkeypatch.setattr(socket, "getaddrinfo", self._resolve)
@@ -29,7 +29,7 @@ class FakeResolver:
         self.asked.append(name)
         if name.startswith("hangs."):
             self.released.wait(120)
-        addresses = self.answers.get(name, ["127.0.0.1"])
+        addresses = self.records.get(name, ["127.0.0.1"])
         if not addresses:
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
         return [entry for each in addresses for entry in self._original(each, *arguments, **options)]

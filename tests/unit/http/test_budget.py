@@ -57,7 +57,7 @@ async def test_addresses_are_tried_sequentially_without_spare_sockets(
             socket.create_server(("127.0.0.6", receiver.port), backlog=0) as silent,
             socket.create_connection(silent.getsockname()),
         ):
-            names.answers["slow.test"] = ["127.0.0.6", "127.0.0.1"]
+            names.records["slow.test"] = ["127.0.0.6", "127.0.0.1"]
             monkeypatch.setattr(dial.random, "sample", lambda addresses, _number: addresses)
             result = await send(sender, receiver, "slow.test", deadline_s=PATIENCE_S, connect_timeout_s=PATIENCE_S)
     assert isinstance(result, Response)
@@ -97,7 +97,7 @@ async def test_last_dns_threads_are_reserved_for_names_that_have_not_failed(
         await asyncio.sleep(0)
 
     await resolver.resolve("found.test")
-    names.answers["failed.test"] = []
+    names.records["failed.test"] = []
     with pytest.raises(socket.gaierror):
         await resolver.resolve("failed.test")
     await hang(4)
@@ -130,7 +130,7 @@ async def test_failure_to_start_a_dns_thread_raises_a_shortage_error(
 async def test_dns_failure_without_free_file_descriptors_raises_a_shortage_error(
     names: FakeResolver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    names.answers["shop.test"] = []
+    names.records["shop.test"] = []
     with monkeypatch.context() as patch:
         patch.setattr(os, "open", no_descriptor)
         with pytest.raises(ShortageError, match="file descriptors"):

@@ -151,11 +151,11 @@ async def test_cancel_during_the_tls_handshake_closes_the_connection(sender: Sen
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 
 
-@pytest.mark.parametrize("answered", [False, True], ids=["CONNECT", "TLS"])
-async def test_cancel_while_opening_a_proxy_tunnel_closes_the_connection(sender: Sender, *, answered: bool) -> None:
+@pytest.mark.parametrize("tunnel_opens", [False, True], ids=["CONNECT", "TLS"])
+async def test_cancel_while_opening_a_proxy_tunnel_closes_the_connection(sender: Sender, *, tunnel_opens: bool) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
-        if answered:
+        if tunnel_opens:
             await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
             await connection.reader.read(1)
         reached.set()

@@ -38,20 +38,20 @@ async def test_replaced_ca_file_is_trusted_after_a_reload(sender: Sender, tmp_pa
 
 
 async def test_request_in_flight_finishes_before_a_removed_destinations_connection_closes(sender: Sender) -> None:
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
-    async def answer(connection: Connection) -> None:
+    async def respond(connection: Connection) -> None:
         await connection.request()
-        await answering.wait()
+        await may_respond.wait()
         await connection.write(OK)
         await connection.until_lost()
 
-    async with raw_receiver(answer) as receiver:
+    async with raw_receiver(respond) as receiver:
         sending = asyncio.create_task(sender.send(receiver.destination(), HEADERS, b"{}"))
         await eventually(lambda: receiver.connections, every_s=0)
         sender.configure([])
         assert not receiver.connections[0].lost.is_set()
-        answering.set()
+        may_respond.set()
         assert isinstance(await sending, Response)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
 

@@ -84,16 +84,16 @@ async def test_reset_of_an_idle_connection_logs_no_asyncio_error(
         await connection.write(OK[:-1])
         await asyncio.sleep(0.01)  # otherwise the kernel joins the segments
         await connection.write(OK[-1:])
-        await answered.wait()
+        await may_respond.wait()
         connection.reset()
 
     gc.collect()
     caplog.clear()  # drop records caused by garbage from earlier tests
-    answered = asyncio.Event()
+    may_respond = asyncio.Event()
     async with raw_receiver(handler) as receiver:
         for _ in range(2):
             assert isinstance(await send(sender, receiver), Response)
-            answered.set()
+            may_respond.set()
     gc.collect()
     assert [record.message for record in caplog.records if record.name == "asyncio"] == []
 

@@ -25,14 +25,14 @@ async def test_concurrent_connections_share_one_dns_lookup(sender: Sender, names
 
 
 async def test_failed_dns_lookup_is_not_cached(sender: Sender, names: FakeResolver) -> None:
-    names.answers["recovering.test"] = []
+    names.records["recovering.test"] = []
     async with raw_receiver(keep_responding) as receiver:
         results = await asyncio.gather(*(send(sender, receiver, "recovering.test") for _ in range(5)))
         for result in results:
             assert result == RequestError(
                 ErrorClass.DNS, "recovering.test does not resolve: Temporary failure in name resolution"
             )
-        names.answers["recovering.test"] = ["127.0.0.1"]
+        names.records["recovering.test"] = ["127.0.0.1"]
         assert isinstance(await send(sender, receiver, "recovering.test"), Response)
     assert names.asked == ["recovering.test"] * 2
 
@@ -64,7 +64,7 @@ async def test_hung_dns_lookup_fails_at_the_connect_timeout(sender: Sender, name
 async def test_dns_lookup_that_fails_after_the_timeout_logs_no_asyncio_error(
     sender: Sender, names: FakeResolver, caplog: pytest.LogCaptureFixture
 ) -> None:
-    names.answers["hangs.0.test"] = []
+    names.records["hangs.0.test"] = []
     async with raw_receiver(keep_responding) as receiver:
         await send(sender, receiver, "hangs.0.test", connect_timeout_s=0.1)
         names.released.set()
@@ -83,12 +83,12 @@ async def test_hung_dns_lookup_fails_at_a_deadline_shorter_than_the_connect_time
     assert names.asked == ["hangs.0.test"]
 
 
-@pytest.mark.parametrize("answer", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
+@pytest.mark.parametrize("addresses", [["127.0.0.3", "127.0.0.1"], ["127.0.0.1", "127.0.0.3"], ["::1", "127.0.0.1"]])
 @pytest.mark.linux
 async def test_next_address_is_tried_if_a_connection_is_refused(
-    sender: Sender, names: FakeResolver, answer: list[str]
+    sender: Sender, names: FakeResolver, addresses: list[str]
 ) -> None:
-    names.answers["two.test"] = answer
+    names.records["two.test"] = addresses
     async with raw_receiver(keep_responding) as receiver:
         assert isinstance(await send(sender, receiver, "two.test"), Response)
     assert len(receiver.connections) == 1
@@ -96,7 +96,7 @@ async def test_next_address_is_tried_if_a_connection_is_refused(
 
 @pytest.mark.linux
 async def test_connection_refused_by_all_addresses_is_a_connect_error(sender: Sender, names: FakeResolver) -> None:
-    names.answers["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
+    names.records["dead.test"] = ["127.0.0.3", "127.0.0.4", "127.0.0.5"]
     async with raw_receiver(keep_responding) as receiver:
         result = await send(sender, receiver, "dead.test")
     assert result == RequestError(
@@ -111,7 +111,7 @@ async def test_fourth_address_is_reached_within_the_connect_timeout_if_three_han
     async with raw_receiver(keep_responding) as receiver:
         silent = [socket.create_server((f"127.0.0.{n}", receiver.port), backlog=0) for n in (6, 7, 8)]
         clients = [socket.create_connection(each.getsockname()) for each in silent]
-        names.answers["slow.test"] = ["127.0.0.6", "127.0.0.7", "127.0.0.8", "127.0.0.1"]
+        names.records["slow.test"] = ["127.0.0.6", "127.0.0.7", "127.0.0.8", "127.0.0.1"]
         assert isinstance(await send(sender, receiver, "slow.test"), Response)
         assert len(receiver.connections) == 1
         for each in (*clients, *silent):
@@ -141,7 +141,7 @@ async def test_dns_change_takes_effect_under_steady_load(
     async with serve_sockets(recording_handler(seen), *listeners):
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
         assert seen == {"127.0.0.1"}
-        names.answers["moved.test"] = ["127.0.0.2"]
+        names.records["moved.test"] = ["127.0.0.2"]
         while "127.0.0.2" not in seen:
             assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
     for listener in listeners:
@@ -152,7 +152,7 @@ async def test_dns_change_takes_effect_under_steady_load(
 async def test_connections_are_spread_over_all_addresses_of_a_host(sender: Sender, names: FakeResolver) -> None:
     seen: set[str] = set()
     addresses = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
-    names.answers["spread.test"] = addresses
+    names.records["spread.test"] = addresses
     listeners = listen_on_same_port(*addresses)
     destination = Destination("spread", f"http://spread.test:{port_of(listeners[0])}/", deadline_s=60.0)
     async with serve_sockets(recording_handler(seen), *listeners):

@@ -49,13 +49,13 @@ async def test_data_received_before_a_request_is_not_treated_as_its_response(
     sender: Sender, authority: CertificateAuthority, *, secured: bool
 ) -> None:
     """Blocks the event loop until the unsolicited 408 arrives, so the sender starts a request before reading it."""
-    answered, second = threading.Event(), threading.Event()
+    responded, second = threading.Event(), threading.Event()
 
     def respond_twice(connection: socket.socket) -> None:
         head(connection)
         connection.sendall(OK)
         if not second.is_set():
-            answered.wait(60)
+            responded.wait(60)
             connection.sendall(b"HTTP/1.1 408 Request Timeout\r\nContent-Length: 0\r\n\r\n")
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             connection.close()
@@ -65,7 +65,7 @@ async def test_data_received_before_a_request_is_not_treated_as_its_response(
         url = f"http{'s' if secured else ''}://localhost:{port}/"
         destination = Destination("idle", url, tls=Tls(ca_file=authority.file) if secured else Tls())
         assert isinstance(await sender.send(destination, HEADERS, b"{}"), Response)
-        answered.set()
+        responded.set()
         assert second.wait(60)
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, Response)

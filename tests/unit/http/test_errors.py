@@ -22,7 +22,7 @@ async def request_error(sender: Sender, handler: Handler, body: bytes = b"{}", *
     return result
 
 
-async def never_answer(connection: Connection) -> None:
+async def never_respond(connection: Connection) -> None:
     await connection.request()
     await connection.until_lost()
 
@@ -197,7 +197,7 @@ async def reset_at_once(connection: Connection) -> None:
     connection.reset()
 
 
-@pytest.mark.parametrize("handler", [respond_with(), respond_with(b"nonsense\r\n\r\n"), reset_at_once, never_answer])
+@pytest.mark.parametrize("handler", [respond_with(), respond_with(b"nonsense\r\n\r\n"), reset_at_once, never_respond])
 async def test_error_detail_never_includes_the_urls_password_path_or_query(
     sender: Sender, start_clock, handler: Handler
 ) -> None:

@@ -7,20 +7,20 @@ from relay.model.delivery import ErrorClass, RequestError, Response
 from tests.support.receiver import HEADERS, OK, Connection, Handler, raw_receiver
 
 
-def repeating(answer: bytes) -> Handler:
+def repeating(response: bytes) -> Handler:
     """Returns a handler that sends the same response to every request on a connection."""
 
     async def handler(connection: Connection) -> None:
         while True:
             await connection.request()
-            await connection.write(answer)
+            await connection.write(response)
 
     return handler
 
 
-async def connections(sender: Sender, answer: bytes) -> tuple[list[tuple[int, bytes]], int]:
+async def connections(sender: Sender, response: bytes) -> tuple[list[tuple[int, bytes]], int]:
     """Sends three requests. Returns each response's status and body, and the number of connections used."""
-    async with raw_receiver(repeating(answer)) as receiver:
+    async with raw_receiver(repeating(response)) as receiver:
         results = [await sender.send(receiver.destination(), HEADERS, b"{}") for _ in range(3)]
     assert all(isinstance(result, Response) for result in results), results
     return [(result.status, result.body) for result in results if isinstance(result, Response)], len(
@@ -51,9 +51,9 @@ KEPT = {
 }
 
 
-@pytest.mark.parametrize("answer", KEPT.values(), ids=KEPT.keys())
-async def test_response_with_unambiguous_framing_keeps_the_connection_open(sender: Sender, answer: bytes) -> None:
-    assert await connections(sender, answer) == ([(200, b"ok")] * 3, 1)
+@pytest.mark.parametrize("response", KEPT.values(), ids=KEPT.keys())
+async def test_response_with_unambiguous_framing_keeps_the_connection_open(sender: Sender, response: bytes) -> None:
+    assert await connections(sender, response) == ([(200, b"ok")] * 3, 1)
 
 
 @pytest.mark.parametrize(
@@ -86,11 +86,11 @@ ENDING = {
 }
 
 
-@pytest.mark.parametrize("answer", ENDING.values(), ids=ENDING.keys())
+@pytest.mark.parametrize("response", ENDING.values(), ids=ENDING.keys())
 async def test_response_with_ambiguous_framing_or_no_keep_alive_closes_the_connection(
-    sender: Sender, answer: bytes
+    sender: Sender, response: bytes
 ) -> None:
-    assert await connections(sender, answer) == ([(200, b"ok")] * 3, 3)
+    assert await connections(sender, response) == ([(200, b"ok")] * 3, 3)
 
 
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.0 200 OK\r\n\r\n"])
@@ -108,8 +108,8 @@ async def test_response_without_a_length_ends_when_the_connection_closes(sender:
 
 
 async def test_trailers_are_not_included_in_the_response_headers(sender: Sender) -> None:
-    answer = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
-    async with raw_receiver(repeating(answer)) as receiver:
+    response = b"HTTP/1.1 429 X\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nRetry-After: 9\r\n\r\n"
+    async with raw_receiver(repeating(response)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
     assert isinstance(result, Response)
     assert "retry-after" not in result.headers

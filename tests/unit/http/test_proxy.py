@@ -149,11 +149,11 @@ async def test_proxy_credentials_are_not_sent_through_the_tunnel(sender: Sender,
     assert to_receiver.startswith(b"POST /hook HTTP/1.1\r\nHost: receiver.invalid\r\n")
 
 
-@pytest.mark.parametrize("answer", [b"", b"220 mail.example ESMTP\r\n\r\n", b"HTTP/1.1 " + b"x" * 20_000])
-async def test_invalid_proxy_response_to_connect_is_a_connect_error(sender: Sender, answer: bytes) -> None:
+@pytest.mark.parametrize("response", [b"", b"220 mail.example ESMTP\r\n\r\n", b"HTTP/1.1 " + b"x" * 20_000])
+async def test_invalid_proxy_response_to_connect_is_a_connect_error(sender: Sender, response: bytes) -> None:
     async def handler(connection: Connection) -> None:
         await connection.head()
-        await connection.write(answer)
+        await connection.write(response)
 
     async with raw_receiver(handler) as proxy:
         destination = proxy.destination(

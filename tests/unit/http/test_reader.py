@@ -18,7 +18,7 @@ from relay.http.connections.response_parser import (
 )
 from relay.model.delivery import Response
 
-ANSWERS = [
+RESPONSES = [
     b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
     b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 X\r\nX: y\r\n\r\nHTTP/1.1 422 X\r\nA: b\r\nContent-Length: 2\r\n\r\nno",
     b"HTTP/1.1 503 X\r\nRetry-After: 7\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2;x\r\nde\r\n0\r\nX: y\r\n\r\n",
@@ -62,12 +62,12 @@ def cut(text: bytes, places: list[int]) -> list[bytes]:
     return [text[start:end] for start, end in pairwise(bounds)]
 
 
-@given(st.sampled_from(ANSWERS), st.lists(st.integers(0, 2**16)))
-def test_response_is_parsed_identically_however_it_is_split_into_segments(answer: bytes, places: list[int]) -> None:
+@given(st.sampled_from(RESPONSES), st.lists(st.integers(0, 2**16)))
+def test_response_is_parsed_identically_however_it_is_split_into_segments(response: bytes, places: list[int]) -> None:
     whole, pieces = ResponseReader(), ResponseReader()
-    expected = read(whole, [answer])
+    expected = read(whole, [response])
     assert expected is not None
-    assert read(pieces, cut(answer, places)) == expected
+    assert read(pieces, cut(response, places)) == expected
     assert whole.keep_alive
     assert pieces.keep_alive
 
@@ -86,8 +86,8 @@ def test_invalid_status_line_is_rejected_before_the_line_is_complete(start: byte
 
 @pytest.mark.parametrize("number", [1, MAX_INTERIM_RESPONSES])
 def test_interim_responses_are_skipped_up_to_the_limit(number: int) -> None:
-    answer = read(ResponseReader(), [INTERIM * number + b"HTTP/1.1 200 OK" + REST])
-    assert answer == Response(200, {"content-length": "0"}, b"")
+    response = read(ResponseReader(), [INTERIM * number + b"HTTP/1.1 200 OK" + REST])
+    assert response == Response(200, {"content-length": "0"}, b"")
 
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
@@ -104,31 +104,33 @@ BROKEN_BODIES = [
 @given(st.sampled_from([200, 410, 429, 500]), st.sampled_from(BROKEN_BODIES), st.lists(st.integers(0, 2**16)))
 def test_status_and_headers_are_kept_if_the_body_is_malformed(status: int, rest: bytes, places: list[int]) -> None:
     reader = ResponseReader()
-    answer = read(reader, cut(b"HTTP/1.1 %d X\r\nRetry-After: 7\r\n%s" % (status, rest), places))
-    assert answer is not None
-    assert (answer.status, answer.headers["retry-after"]) == (status, "7")
+    response = read(reader, cut(b"HTTP/1.1 %d X\r\nRetry-After: 7\r\n%s" % (status, rest), places))
+    assert response is not None
+    assert (response.status, response.headers["retry-after"]) == (status, "7")
     assert not reader.keep_alive
 
 
 def test_spaces_around_a_header_value_are_removed() -> None:
-    answer = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX:\t a b \t\r\nContent-Length: 0 \r\n\r\n"])
-    assert answer == Response(200, {"x": "a b", "content-length": "0"}, b"")
+    response = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX:\t a b \t\r\nContent-Length: 0 \r\n\r\n"])
+    assert response == Response(200, {"x": "a b", "content-length": "0"}, b"")
 
 
 def test_values_of_a_repeated_header_are_joined() -> None:
-    answer = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 0\r\nx: b\r\nX:\r\n\r\n"])
-    assert answer == Response(200, {"x": "a, b, ", "content-length": "0"}, b"")
+    response = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX: a\r\nContent-Length: 0\r\nx: b\r\nX:\r\n\r\n"])
+    assert response == Response(200, {"x": "a, b, ", "content-length": "0"}, b"")
 
 
-@given(st.lists(st.sampled_from(ANSWERS), min_size=2, max_size=5))
-def test_responses_on_one_connection_are_independent(answers: list[bytes]) -> None:
+@given(st.lists(st.sampled_from(RESPONSES), min_size=2, max_size=5))
+def test_responses_on_one_connection_are_independent(responses: list[bytes]) -> None:
     kept = ResponseReader()
-    assert [read(kept, [answer]) for answer in answers] == [read(ResponseReader(), [answer]) for answer in answers]
+    assert [read(kept, [response]) for response in responses] == [
+        read(ResponseReader(), [response]) for response in responses
+    ]
 
 
 def test_headers_of_interim_responses_are_dropped() -> None:
-    answer = read(ResponseReader(), [ANSWERS[1]])
-    assert answer == Response(422, {"a": "b", "content-length": "2"}, b"no")
+    response = read(ResponseReader(), [RESPONSES[1]])
+    assert response == Response(422, {"a": "b", "content-length": "2"}, b"no")
 
 
 @given(st.binary(max_size=200))
@@ -140,9 +142,9 @@ def test_arbitrary_bytes_raise_no_error_other_than_malformed_response_error(nois
 
 def test_long_body_is_truncated_at_max_body_bytes() -> None:
     reader = ResponseReader()
-    answer = read(reader, [b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n", b"x" * 300_000])
-    assert answer is not None
-    assert answer.body == b"x" * MAX_BODY_BYTES
+    response = read(reader, [b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n", b"x" * 300_000])
+    assert response is not None
+    assert response.body == b"x" * MAX_BODY_BYTES
     assert not reader.keep_alive
 
 

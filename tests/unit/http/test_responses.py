@@ -12,7 +12,7 @@ from tests.support.receiver import HEADERS, OK, OVERSIZED_BYTES, Connection, raw
 from tests.unit.http.closing import CLOSE_S
 
 
-async def answer(sender: Sender, *segments: bytes) -> Response:
+async def send_and_receive(sender: Sender, *segments: bytes) -> Response:
     async with raw_receiver(respond_with(*segments)) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, b"{}")
     assert isinstance(result, Response), result
@@ -21,16 +21,16 @@ async def answer(sender: Sender, *segments: bytes) -> Response:
 
 @pytest.mark.parametrize("status", [200, 202, 204, 304, 404, 410, 429, 503, 599])
 async def test_any_final_status_code_is_returned_as_a_response(sender: Sender, status: int) -> None:
-    assert (await answer(sender, b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)).status == status
+    assert (await send_and_receive(sender, b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n" % status)).status == status
 
 
 async def test_header_names_are_lower_case(sender: Sender) -> None:
-    result = await answer(sender, b"HTTP/1.1 429 X\r\nRetry-AFTER: 7\r\nContent-Length: 0\r\n\r\n")
+    result = await send_and_receive(sender, b"HTTP/1.1 429 X\r\nRetry-AFTER: 7\r\nContent-Length: 0\r\n\r\n")
     assert result.headers["retry-after"] == "7"
 
 
 async def test_invalid_utf_8_in_a_header_is_accepted(sender: Sender) -> None:
-    result = await answer(sender, b"HTTP/1.1 200 OK\r\nX: \xff\xfe\r\nContent-Length: 0\r\n\r\n")
+    result = await send_and_receive(sender, b"HTTP/1.1 200 OK\r\nX: \xff\xfe\r\nContent-Length: 0\r\n\r\n")
     assert result.headers["x"].encode("utf-8")
 
 
@@ -50,7 +50,7 @@ async def test_redirect_is_returned_and_not_followed(sender: Sender) -> None:
 @pytest.mark.parametrize("segments", [1, 2])
 async def test_interim_responses_are_skipped(sender: Sender, interim: bytes, segments: int) -> None:
     parts = [b"HTTP/1.1 " + interim + b"\r\n", OK]
-    assert (await answer(sender, *(parts if segments == 2 else [b"".join(parts)]))).status == 200
+    assert (await send_and_receive(sender, *(parts if segments == 2 else [b"".join(parts)]))).status == 200
 
 
 async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None:
@@ -67,7 +67,7 @@ async def test_101_is_returned_and_closes_the_connection(sender: Sender) -> None
 
 
 async def test_http_1_0_body_ends_when_the_connection_closes(sender: Sender) -> None:
-    assert (await answer(sender, b"HTTP/1.0 200 OK\r\n\r\nfine", b", thanks")).body == b"fine, thanks"
+    assert (await send_and_receive(sender, b"HTTP/1.0 200 OK\r\n\r\nfine", b", thanks")).body == b"fine, thanks"
 
 
 @pytest.mark.parametrize("rest", [b"", b"too large"])
@@ -77,13 +77,13 @@ async def test_response_that_arrives_during_the_upload_closes_the_connection(sen
         await connection.write(b"HTTP/1.1 413 X\r\nContent-Length: %d\r\n\r\n" % len(rest))
         await asyncio.sleep(0.01)  # otherwise the kernel joins the segments
         await connection.write(rest)
-        await answered.wait()
+        await responded.wait()
         await connection.until_lost()
 
-    answered = asyncio.Event()
+    responded = asyncio.Event()
     async with raw_receiver(handler, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, bytes(OVERSIZED_BYTES))
-        answered.set()
+        responded.set()
         assert isinstance(result, Response)
         assert (result.status, result.body) == (413, rest)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), CLOSE_S)
@@ -116,19 +116,19 @@ async def test_huge_response_body_is_truncated_without_being_read_to_the_end(sen
 async def test_gzip_is_decoded(sender: Sender, name: bytes) -> None:
     body = gzip.compress(b"no such order")
     head = b"HTTP/1.1 422 X\r\nContent-Encoding: %s\r\nContent-Length: %d\r\n\r\n" % (name, len(body))
-    result = await answer(sender, head, body)
+    result = await send_and_receive(sender, head, body)
     assert result.body == b"no such order"
 
 
 async def test_gzip_bomb_is_decompressed_only_up_to_the_limit(sender: Sender) -> None:
     bomb = gzip.compress(bytes(2**22))
     assert len(bomb) > 4096, "the sender must see only a part of it"
-    result = await answer(sender, b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + bomb)
+    result = await send_and_receive(sender, b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + bomb)
     assert (result.status, result.body) == (200, bytes(4096))
 
 
 async def test_invalid_gzip_is_kept_as_received(sender: Sender) -> None:
-    result = await answer(sender, b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\nnot gzip")
+    result = await send_and_receive(sender, b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\nnot gzip")
     assert (result.status, result.body) == (200, b"not gzip")
 
 
@@ -155,7 +155,7 @@ async def test_truncated_body_does_not_change_the_status(sender: Sender, head: b
 async def test_malformed_body_does_not_change_the_status(sender: Sender, segments: int, status: int) -> None:
     head = b"HTTP/1.1 %d X\r\nTransfer-Encoding: chunked\r\n\r\n" % status
     parts = [head + b"5\r\nhello\r\n", b"nonsense\r\n"]
-    result = await answer(sender, *(parts if segments == 2 else [b"".join(parts)]))
+    result = await send_and_receive(sender, *(parts if segments == 2 else [b"".join(parts)]))
     assert (result.status, result.body) == (status, b"hello")
 
 

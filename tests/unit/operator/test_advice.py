@@ -11,37 +11,37 @@ def advised(result: RequestResult) -> str:
     return explain_result(result, classify(result, frozenset({422}), 0.0))
 
 
-def answer(status: int, **headers: str) -> Response:
+def make_response(status: int, **headers: str) -> Response:
     return Response(status, headers, b"")
 
 
 @pytest.mark.parametrize(
     ("result", "start", "end"),
     [
-        (answer(204), "A job", "would be marked as delivered."),
-        (answer(301), "The relay does not follow redirects", "would be retried later."),
-        (answer(400), "The receiver rejected the request", "would be retried later."),
-        (answer(401), "The receiver rejected the signature", "would be retried later."),
-        (answer(403), "The receiver rejected the signature", "would be retried later."),
-        (answer(403, **{"retry-after": "30"}), "The receiver is overloaded", "would be suspended for 30 s."),
+        (make_response(204), "A job", "would be marked as delivered."),
+        (make_response(301), "The relay does not follow redirects", "would be retried later."),
+        (make_response(400), "The receiver rejected the request", "would be retried later."),
+        (make_response(401), "The receiver rejected the signature", "would be retried later."),
+        (make_response(403), "The receiver rejected the signature", "would be retried later."),
+        (make_response(403, **{"retry-after": "30"}), "The receiver is overloaded", "would be suspended for 30 s."),
         (
-            answer(410),
+            make_response(410),
             "The receiver reports that this webhook no longer exists.",
             "would be paused until `relay resume`.",
         ),
-        (answer(422), "The receiver rejected the request", "this status is in `permanent_statuses`."),
-        (answer(500), "The receiver failed", "would be retried later."),
-        (answer(503, **{"retry-after": "30"}), "The receiver is overloaded", "would be suspended for 30 s."),
-        (answer(599), "The receiver failed", "would be retried later."),
+        (make_response(422), "The receiver rejected the request", "this status is in `permanent_statuses`."),
+        (make_response(500), "The receiver failed", "would be retried later."),
+        (make_response(503, **{"retry-after": "30"}), "The receiver is overloaded", "would be suspended for 30 s."),
+        (make_response(599), "The receiver failed", "would be retried later."),
         (RequestError(ErrorClass.CONNECT, ""), "This machine cannot connect", "would be retried later."),
     ],
 )
 def test_ping_result_is_explained_with_its_cause_and_its_effect_on_a_job(
     result: RequestResult, start: str, end: str
 ) -> None:
-    sentence = advised(result)
-    assert sentence.startswith(start)
-    assert sentence.endswith(end)
+    message = advised(result)
+    assert message.startswith(start)
+    assert message.endswith(end)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_advice_mentions_throttling_for_403_but_not_for_401() -> None:
 
 def redirected(url: str, location: str) -> list[str]:
     """Returns the advice for a redirect from `relay ping`, from its OPTIONS request, and from a finding."""
-    result = answer(302, location=location)
+    result = make_response(302, location=location)
     outcome = classify(result, frozenset(), 0.0, url=url)
     assert isinstance(outcome, Retryable)
     return [explain_result(result, outcome), explain_options_result(result, outcome), suggest_remedy(outcome.detail)]

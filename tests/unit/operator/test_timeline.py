@@ -184,13 +184,13 @@ def test_scheduled_job_delays_the_later_jobs_of_the_same_transaction():
 
 
 @pytest.mark.parametrize(
-    ("first_s", "failures", "verdict"),
+    ("first_s", "failures", "expected"),
     [(0, [], "delivered on time"), (20, failed(1), "delivered late"), (20, [], "delivered and replayed")],
     ids=["punctual", "failed first", "may have been scheduled"],
 )
-def test_replayed_job_is_classified_as_late_or_on_time_by_its_first_delivery(first_s, failures, verdict):
+def test_replayed_job_is_classified_as_late_or_on_time_by_its_first_delivery(first_s, failures, expected):
     first = StoredRequest(None, 1, 204, None, at(first_s), at(first_s + 0.1))
-    assert totals(replace(DONE, stored=[*failures, first], scheduled_at=at(80), revived=True)) == f"1 job: 1 {verdict}"
+    assert totals(replace(DONE, stored=[*failures, first], scheduled_at=at(80), revived=True)) == f"1 job: 1 {expected}"
 
 
 def test_redriving_a_delivered_job_does_not_make_it_late():

@@ -20,7 +20,7 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
 
 
 @pytest.mark.parametrize(
-    ("count", "sentence"),
+    ("count", "message"),
     [
         (DRAINS, "clears in about 10 min"),
         (replace(DRAINS, change_per_s=0.5), "growing by 30 jobs per minute"),
@@ -43,8 +43,8 @@ BUSY = replace(DRAINS, longest=1_200, busy=[1_200, 1_100], longest_change_per_s=
         ),
     ],
 )
-def test_drain_estimate_gives_a_time_or_the_reason_why_there_is_none(count: JobCounts, sentence: str) -> None:
-    assert estimate_drain(build_outlook(count, count.due, is_sending=True), 100.0, has_dead=True).text == sentence
+def test_drain_estimate_gives_a_time_or_the_reason_why_there_is_none(count: JobCounts, message: str) -> None:
+    assert estimate_drain(build_outlook(count, count.due, is_sending=True), 100.0, has_dead=True).text == message
 
 
 def test_drain_estimate_is_never_before_a_planned_retry_or_the_end_of_a_retry_after_delay() -> None:

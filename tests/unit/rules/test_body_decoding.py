@@ -17,8 +17,8 @@ WIDE = ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
 
 
 def check_error(check, body, charset=""):
-    answer = Response(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
-    return check_body(answer, Destination("shop", "", success_when=parse_response_check(check)), DEFAULT_TEMPLATE)
+    response = Response(200, {"content-type": f"text/plain; charset={charset}"}, body[:4096], full_body=body)
+    return check_body(response, Destination("shop", "", success_when=parse_response_check(check)), DEFAULT_TEMPLATE)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ FULL = {"learned": {"at_once": 4, "per_s": 40.3}}
 
 
 @pytest.mark.parametrize(
-    ("replicas", "states", "sentence"),
+    ("replicas", "states", "message"),
     [
         (2, [], None),
         (2, [{"error": ERROR}], None),
@@ -37,9 +37,9 @@ FULL = {"learned": {"at_once": 4, "per_s": 40.3}}
     ],
 )  # fmt: skip
 def test_blocker_description_reports_the_worst_state_among_the_replicas(
-    replicas: int, states: list[dict[str, object]], sentence: str | None
+    replicas: int, states: list[dict[str, object]], message: str | None
 ) -> None:
-    assert describe_blocker(summarize(replicas, states, NOW_S)) == sentence
+    assert describe_blocker(summarize(replicas, states, NOW_S)) == message
 
 
 def test_destination_state_keeps_the_json_keys_that_earlier_releases_read() -> None:
@@ -65,12 +65,12 @@ def test_destination_without_a_reported_state_is_described_as_no_replica_connect
 
 
 @pytest.mark.parametrize(
-    ("limit", "sentence"),
+    ("limit", "message"),
     [
         ("rate", "slowed by the rate limit"),
         ("payload", "slowed by payload_budget_bytes, a replica's memory limit for payloads"),
         ("total", "slowed by max_in_flight_total, the limit on concurrent requests"),
     ],
 )
-def test_blocker_description_identifies_the_limit_that_delays_due_jobs(limit: str, sentence: str) -> None:
-    assert describe_blocker(summarize(2, [{"limit": limit}], NOW_S)) == sentence
+def test_blocker_description_identifies_the_limit_that_delays_due_jobs(limit: str, message: str) -> None:
+    assert describe_blocker(summarize(2, [{"limit": limit}], NOW_S)) == message

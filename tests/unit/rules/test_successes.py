@@ -46,8 +46,8 @@ def test_firewall_challenge_fails_even_if_its_status_is_configured_as_a_success(
 @pytest.mark.parametrize(("status", "permanent"), [(403, {403}), (405, {405}), (410, set())])
 def test_firewall_challenge_neither_makes_a_dead_letter_nor_pauses_the_destination(status, permanent):
     destination = replace(SHOP, permanent_statuses=frozenset(permanent))
-    answer = Response(status, {"cf-mitigated": "challenge"}, b"")
-    settlement = decide_outcome(JOB, answer, destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0).settlement
+    response = Response(status, {"cf-mitigated": "challenge"}, b"")
+    settlement = decide_outcome(JOB, response, destination, duration_s=0.1, jitter=0.0, now_epoch_s=0.0).settlement
     assert (settlement.status, settlement.pauses_destination) == ("pending", False)
 
 

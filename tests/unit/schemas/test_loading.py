@@ -70,10 +70,10 @@ def test_schema_file_is_read_as_editors_save_it(loaded, tmp_path, name, data):  
 def test_unusable_schema_file_fails_the_check_but_not_the_configuration(check, tmp_path, name, data, message):
     if data is not None:
         (tmp_path / name).write_bytes(data)
-    [(level, sentence)] = check(schema={"file": str(tmp_path / name)})
+    [(level, text)] = check(schema={"file": str(tmp_path / name)})
     assert level == "fault"
-    assert "endpoints.topics.order.paid.schema: " in sentence
-    assert message in sentence
+    assert "endpoints.topics.order.paid.schema: " in text
+    assert message in text
 
 
 @pytest.mark.parametrize(
@@ -89,9 +89,9 @@ def test_unusable_schema_file_fails_the_check_but_not_the_configuration(check, t
     ],
 )
 def test_invalid_schema_fails_the_check(check, schema, message):
-    [(level, sentence)] = check(schema=schema)
+    [(level, text)] = check(schema=schema)
     assert level == "fault"
-    assert message in sentence
+    assert message in text
 
 
 def test_deepest_allowed_schema_can_be_validated():
@@ -101,8 +101,8 @@ def test_deepest_allowed_schema_can_be_validated():
 def test_remote_reference_is_rejected_without_a_connection(check):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://127.0.0.1:{server.getsockname()[1]}/order.json"
-        [(_, sentence)] = check(schema={"$id": url, "items": {"$ref": "item.json"}}, example=[1])
-        assert "never reads other files or URLs" in sentence
+        [(_, message)] = check(schema={"$id": url, "items": {"$ref": "item.json"}}, example=[1])
+        assert "never reads other files or URLs" in message
         server.settimeout(0)
         with pytest.raises(BlockingIOError):
             server.accept()
@@ -125,9 +125,9 @@ def test_matching_example_passes_the_check(check):
 
 
 def test_mismatching_example_fails_the_check_with_the_path_of_the_field(check):
-    [(level, sentence)] = check(schema=ORDER, example={"order_id": 1, "items": [{"sku": "a", "parts": [{"sku": 7}]}]})
+    [(level, message)] = check(schema=ORDER, example={"order_id": 1, "items": [{"sku": "a", "parts": [{"sku": 7}]}]})
     assert level == "fault"
-    assert "example: does not match the schema at $.items[0].parts[0].sku: 7 is not of type 'string'" in sentence
+    assert "example: does not match the schema at $.items[0].parts[0].sku: 7 is not of type 'string'" in message
 
 
 @pytest.mark.parametrize(("total", "level"), [(19.99, "ok"), (20, "ok"), ("text", "ok"), (19.995, "fault")])
@@ -137,14 +137,14 @@ def test_multiple_of_is_evaluated_in_decimal(check, total, level):
 
 
 def test_pattern_that_python_lacks_is_only_a_warning(check):
-    [(level, sentence)] = check(schema={"type": "string", "pattern": r"^\p{L}+$"}, example="a")
-    assert (level, "Python does not support the pattern" in sentence) == ("warning", True)
+    [(level, message)] = check(schema={"type": "string", "pattern": r"^\p{L}+$"}, example="a")
+    assert (level, "Python does not support the pattern" in message) == ("warning", True)
 
 
 def test_check_warns_without_jsonschema(check, monkeypatch):
     monkeypatch.setitem(sys.modules, "jsonschema", None)
-    [(level, sentence)] = check(schema=ORDER, example={})
-    assert (level, "pip install '.[schemas]'" in sentence) == ("warning", True)
+    [(level, message)] = check(schema=ORDER, example={})
+    assert (level, "pip install '.[schemas]'" in message) == ("warning", True)
 
 
 @pytest.mark.parametrize(
@@ -159,8 +159,8 @@ def test_check_warns_without_jsonschema(check, monkeypatch):
 )
 def test_schema_file_gets_the_warnings_of_an_inline_schema(check, tmp_path, name, text, message):
     (tmp_path / name).write_text(text)
-    [(level, sentence)] = check(schema={"file": str(tmp_path / name)}, example="a")
-    assert (level, message in sentence) == ("warning", True)
+    [(level, warning)] = check(schema={"file": str(tmp_path / name)}, example="a")
+    assert (level, message in warning) == ("warning", True)
 
 
 @pytest.mark.parametrize("line", ["$ref: #/$defs/a", "discriminator:\n  mapping:\n    a: #/$defs/a"])
@@ -181,25 +181,25 @@ NESTED = {str(n): {"allOf": [{"$ref": f"#/$defs/{n + 1}"}] * 2} for n in range(4
 )
 def test_endless_validation_is_stopped_with_a_warning(check, monkeypatch, schema):
     monkeypatch.setattr(schema_validation, "_BASE_LIMIT_S", 0.05)
-    [(level, sentence)] = check(schema=schema, example="a" * 60 + "!")
-    assert (level, "not checked: validation was stopped" in sentence) == ("warning", True)
+    [(level, message)] = check(schema=schema, example="a" * 60 + "!")
+    assert (level, "not checked: validation was stopped" in message) == ("warning", True)
 
 
 def test_schema_without_an_example_is_a_warning(check):
-    [(level, sentence)] = check(schema=ORDER)
-    assert (level, "order.paid: has a schema but no example" in sentence) == ("warning", True)
+    [(level, message)] = check(schema=ORDER)
+    assert (level, "order.paid: has a schema but no example" in message) == ("warning", True)
 
 
 def test_example_that_violates_only_the_discriminator_is_a_warning(check):
-    [(level, sentence)] = check(schema=CASES["tags only in the names"].schema, example={"method": "x", "iban": "a"})
-    assert (level, "discriminator" in sentence) == ("warning", True)
+    [(level, message)] = check(schema=CASES["tags only in the names"].schema, example={"method": "x", "iban": "a"})
+    assert (level, "discriminator" in message) == ("warning", True)
 
 
 def test_broken_subtype_that_nothing_refers_to_is_only_a_warning(check):
     base = {"type": "object", "discriminator": {"propertyName": "by"}}
     definitions = {"Base": base, "Broken": {"allOf": [{"$ref": "#/$defs/Base"}, {"$ref": "other.json"}]}}
-    [(level, sentence)] = check(schema={"$ref": "#/$defs/Base", "$defs": definitions}, example={})
-    assert (level, "the discriminator is ignored" in sentence) == ("warning", True)
+    [(level, message)] = check(schema={"$ref": "#/$defs/Base", "$defs": definitions}, example={})
+    assert (level, "the discriminator is ignored" in message) == ("warning", True)
 
 
 def test_check_is_silent_without_schemas(check):

@@ -11,14 +11,14 @@ from relay.text.messages import Advice, format_message
 
 
 def test_interpolated_value_is_not_scanned_for_commands_or_format_fields() -> None:
-    sentence = format_message("{name} is gone; run `relay route`", name="`relay sync` {x}")
-    assert scope_to_database(sentence, "north") == "`relay sync` {x} is gone; run `relay route --database north`"
+    message = format_message("{name} is gone; run `relay route`", name="`relay sync` {x}")
+    assert scope_to_database(message, "north") == "`relay sync` {x} is gone; run `relay route --database north`"
 
 
 def test_database_option_is_added_even_if_an_argument_contains_its_name() -> None:
     for name in ("old--database", "a --database b"):
-        sentence = f"run `relay capture snapshot {shell_quote(name)}`"
-        assert scope_to_database(sentence, "north").endswith(" --database north`")
+        message = f"run `relay capture snapshot {shell_quote(name)}`"
+        assert scope_to_database(message, "north").endswith(" --database north`")
 
 
 def test_stray_backtick_does_not_hide_a_later_command() -> None:

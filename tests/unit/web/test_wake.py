@@ -58,8 +58,8 @@ async def test_invalid_wake_token_returns_401_without_revealing_which_databases_
     client: httpx.AsyncClient, asked: list[str], value: str | None
 ) -> None:
     headers = {} if value is None else {b"Authorization": value.encode()}
-    answers = [await client.post(path, headers=headers) for path in ("/wake", "/wake/north", "/wake/south")]
-    [(status, challenge, _)] = {(each.status_code, each.headers["www-authenticate"], each.text) for each in answers}
+    responses = [await client.post(path, headers=headers) for path in ("/wake", "/wake/north", "/wake/south")]
+    [(status, challenge, _)] = {(each.status_code, each.headers["www-authenticate"], each.text) for each in responses}
     assert (status, challenge, asked) == (401, "Bearer", [])
 
 

@@ -264,13 +264,13 @@ async def trouble(
     assert replica is None
     late, never = asyncio.Event(), asyncio.Event()
 
-    async def answer(arrival: Arrival) -> http.StreamResponse:
+    async def respond(arrival: Arrival) -> http.StreamResponse:
         if arrival.path == "/slow":
             first = arrival.key == next(each.key for each in receiver.arrivals if each.path == "/slow")
             await (late if first else never).wait()
         return await status({"/refusing": 400, "/broken": 500}.get(arrival.path, 204))(arrival)
 
-    receiver.answer = answer
+    receiver.responder = respond
     await installation.command("pause", "closed", "--why", "a test")
     await insert(connection, "slow", 3)
     await insert(connection, "refusing", 2, entity="e")

@@ -31,7 +31,7 @@ async def by_topic(arrival: Arrival) -> http.Response:
 async def test_delivered_retried_and_dead_jobs_are_counted_once(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = by_topic
+    receiver.responder = by_topic
     installation.configure({"shop": {"url": receiver.url(), "permanent_statuses": [400]}})
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload)"
@@ -77,13 +77,13 @@ async def test_latency_is_measured_from_the_insert(
 async def test_reclaimed_job_and_outcome_rejected_for_a_lost_lease_are_counted(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def refuse_the_first(arrival: Arrival) -> http.Response:
-        await answering.wait()
+        await may_respond.wait()
         return http.Response(status=503 if arrival.headers["Relay-Attempt"] == "1" else 204)
 
-    receiver.answer = refuse_the_first
+    receiver.responder = refuse_the_first
     installation.configure({"shop": {"url": receiver.url()}})
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     await installation.start()
@@ -95,7 +95,7 @@ async def test_reclaimed_job_and_outcome_rejected_for_a_lost_lease_are_counted(
     assert scrape.value("relay_attempts_failed_total", destination="shop", error_class="lease_expired") == 1
     # The job is claimed again, but the replica does not resend it until the first request finishes.
     await until(connection, "SELECT status = 'running' AND claims = 2 FROM outbox.job")
-    answering.set()
+    may_respond.set()
     await web.wait_for_scrape(lambda s: s.value("relay_jobs_fenced_total", destination="shop") == 1)
     await web.wait_for_scrape(lambda s: s.value("relay_jobs_delivered_total", destination="shop") == 1)
 
@@ -107,7 +107,7 @@ async def test_lost_lease_is_counted_at_lease_renewal(
         await asyncio.Event().wait()
         raise AssertionError
 
-    receiver.answer = never
+    receiver.responder = never
     # Leases are renewed after a third of `lease_s`. This is the shortest lease for which an attempt can still be in
     # flight at that time.
     installation.configure(
@@ -153,13 +153,13 @@ async def test_connection_pool_gauges_report_size_idle_and_waiting(
 async def test_slot_and_breaker_gauges_report_requests_in_flight_and_a_retry_after_delay(
     installation: Installation, web: ReplicaClient, receiver: Receiver, connection: Connection
 ) -> None:
-    answering = asyncio.Event()
+    may_respond = asyncio.Event()
 
     async def wait(_arrival: Arrival) -> http.Response:
-        await answering.wait()
+        await may_respond.wait()
         return http.Response(status=503, headers={"Retry-After": "1000"})
 
-    receiver.answer = wait
+    receiver.responder = wait
     installation.configure({"shop": {"url": receiver.url(), "max_in_flight": 5}})
     await connection.execute(
         "INSERT INTO outbox.job (topic, destination, payload) SELECT 't', 'shop', '{}' FROM generate_series(1, 3)"
@@ -170,7 +170,7 @@ async def test_slot_and_breaker_gauges_report_requests_in_flight_and_a_retry_aft
     assert scrape.value("relay_slots_used", destination="shop") == 3
     assert scrape.value("relay_slots_limit", destination="shop") == 5
     assert scrape.value("relay_breaker_state", destination="shop", reason="held") == 0
-    answering.set()
+    may_respond.set()
     await web.wait_for_scrape(lambda s: s.value("relay_breaker_state", destination="shop", reason="held") == 1)
 
 

@@ -32,7 +32,7 @@ async def test_replica_reports_a_failing_topic_until_its_jobs_are_delivered(inst
     def topics(scrape):
         return {dict(labels)["topic"] for name, labels in scrape.series if name == "relay_topic_failing"}
 
-    receiver.answer = status(422)
+    receiver.responder = status(422)
     retry = {"base_s": 7_200, "cap_s": 7_200, **NO_EARLY_TRIES}
     installation.heartbeat_s = 0.5
     installation.configure({"shop": {"url": receiver.url(), "retry": retry}}, retention={"sweep_s": 0.25})
@@ -43,6 +43,6 @@ async def test_replica_reports_a_failing_topic_until_its_jobs_are_delivered(inst
     await installation.succeed("sync")
     await installation.start()
     await web.wait_for_scrape(lambda scrape: topics(scrape) == {"order.paid"})
-    receiver.answer = accept
+    receiver.responder = accept
     await installation.succeed("job", "retry", "--destination", "shop", "--yes")
     await web.wait_for_scrape(lambda scrape: not topics(scrape))

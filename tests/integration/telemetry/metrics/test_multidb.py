@@ -106,7 +106,7 @@ async def test_poll_age_grows_while_a_database_is_unreachable(
 async def test_database_removed_with_jobs_is_counted_as_abandoned_and_loses_its_series(
     installation: Installation, web: ReplicaClient, receiver: Receiver, several: Several, control: ControlDatabase
 ) -> None:
-    dsns, receiver.answer = several("stays", "busy"), status(500)
+    dsns, receiver.responder = several("stays", "busy"), status(500)
     for name, dsn in dsns.items():
         await control.add(name, dsn)
     installation.configure(

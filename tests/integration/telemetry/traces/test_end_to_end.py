@@ -40,21 +40,21 @@ def produce(dsn: str, shop: TracerProvider) -> None:
 
 def failing_twice(billing: TracerProvider) -> Callable[[Arrival], Any]:
     """A receiver that adds its own span to the trace of each request, and accepts only the third request."""
-    answers = [503, 500, 204]
+    statuses = [503, 500, 204]
 
-    async def answer(arrival: Arrival) -> web.StreamResponse:
+    async def respond(arrival: Arrival) -> web.StreamResponse:
         sent = {name.lower(): value for name, value in arrival.headers.items()}
         came_with = TraceContextTextMapPropagator().extract(sent)
         with billing.get_tracer("billing").start_as_current_span("POST /hook", came_with, SpanKind.SERVER):
-            return web.Response(status=answers.pop(0))
+            return web.Response(status=statuses.pop(0))
 
-    return answer
+    return respond
 
 
 async def produce_and_deliver(collector: Collector, installation: Installation, receiver: Receiver) -> None:
     """Runs the producer, the relay and the receiver until the collector has all their spans."""
     shop, billing = provider(collector, "shop"), provider(collector, "billing")
-    receiver.answer = failing_twice(billing)
+    receiver.responder = failing_twice(billing)
     retry = {"base_s": 0.05, "factor": 1, "cap_s": 1}
     url = receiver.url("/hook/token-in-the-path?token=in-the-query")
     installation.configure({"billing": {"url": url, "topics": ["order.*"], "retry": retry}})

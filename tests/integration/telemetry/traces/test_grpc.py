@@ -36,16 +36,16 @@ class Collector(TraceServiceServicer, MetricsServiceServicer):
         _context: object,
     ) -> trace_pb.ExportTraceServiceResponse | metrics_pb.ExportMetricsServiceResponse:
         """Handles an export."""
-        answer: trace_pb.ExportTraceServiceResponse | metrics_pb.ExportMetricsServiceResponse
+        response: trace_pb.ExportTraceServiceResponse | metrics_pb.ExportMetricsServiceResponse
         if isinstance(request, trace_pb.ExportTraceServiceRequest):
             self.names |= {n.name for each in request.resource_spans for s in each.scope_spans for n in s.spans}
-            answer = trace_pb.ExportTraceServiceResponse()
+            response = trace_pb.ExportTraceServiceResponse()
         else:
             self.names |= {n.name for each in request.resource_metrics for s in each.scope_metrics for n in s.metrics}
-            answer = metrics_pb.ExportMetricsServiceResponse()
+            response = metrics_pb.ExportMetricsServiceResponse()
         async with self.changed:
             self.changed.notify_all()
-        return answer
+        return response
 
 
 @pytest.fixture

@@ -151,7 +151,7 @@ async def test_crashed_attempt_is_logged_with_its_trace_id(monkeypatch: pytest.M
 async def test_dead_letters_and_pauses_are_logged_with_the_trace_id(
     traced: Installation, collector: Collector, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     async with Receiver(status(500)) as failing:
         once = {"retry": {"max_attempts": 1}}
         traced.configure({"gone": {"url": receiver.url()}, "failing": {"url": failing.url(), **once}})
@@ -168,7 +168,7 @@ async def test_dead_letters_and_pauses_are_logged_with_the_trace_id(
 async def test_breaker_opening_and_closing_are_each_logged_once(
     untraced: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = status(500)
+    receiver.responder = status(500)
     untraced.configure({"shop": {"url": receiver.url()}})
     await connection.execute(
         "INSERT INTO outbox.job (destination, topic, payload) SELECT 'shop', 't', '{}' FROM generate_series(1, 40)"
@@ -176,7 +176,7 @@ async def test_breaker_opening_and_closing_are_each_logged_once(
     replica = await untraced.start()
     opened = await replica.event("breaker_opened", destination="shop")
     assert (opened["level"], opened["why"]) == ("warning", "500 Internal Server Error")
-    receiver.answer = status(204)
+    receiver.responder = status(204)
     await replica.event("breaker_closed", destination="shop")
     assert await replica.stop() == 0
     assert (len(replica.logged("breaker_opened")), len(replica.logged("breaker_closed"))) == (1, 1)

@@ -22,7 +22,7 @@ async def refuse_orders(arrival: Arrival) -> web.Response:
 async def test_dead_letters_sent_through_one_slot_are_attributed_to_the_right_database(
     traced: Installation, collector: Collector, receiver: Receiver, several: Callable[..., dict[str, str]]
 ) -> None:
-    dsns, receiver.answer = several(*JOBS), refuse_orders
+    dsns, receiver.responder = several(*JOBS), refuse_orders
     shop = {"url": receiver.url("/shop"), "topics": ["order.*"], "permanent_statuses": [400], "max_in_flight": 1}
     ops = {"url": receiver.url("/ops"), "topics": ["relay.job.dead"]}
     traced.configure({"shop": shop, "ops": ops}, databases=named_databases(dsns))

@@ -61,7 +61,7 @@ async def test_span_of_a_failed_early_retry_has_the_delay_until_the_next_regular
     mode: Mode, collector, connection
 ):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
-    mode.receiver.answer = status(422)
+    mode.receiver.responder = status(422)
     await mode.insert("shop", priority=3)
     await mode.start()
     await until(connection, "SELECT count(*) = 1 FROM outbox.attempt")
@@ -77,7 +77,7 @@ async def test_span_of_a_failed_early_retry_has_the_delay_until_the_next_regular
 @modes("single", without=["run"])
 async def test_spans_for_a_failing_destination_have_the_attempt_kinds_first_probe_and_extra(mode: Mode, collector):
     await mode.configure("shop", retry=HOURS | NO_EARLY_TRIES)
-    mode.receiver.answer = status(500)
+    mode.receiver.responder = status(500)
     await mode.insert("shop", 500)
     await mode.start()
 
@@ -88,7 +88,7 @@ async def test_spans_for_a_failing_destination_have_the_attempt_kinds_first_prob
 @modes("single", without=["run"])
 async def test_final_attempt_span_has_no_retry_delay_and_a_redrive_has_kind_redrive(mode: Mode, collector, connection):
     await mode.configure("shop")
-    mode.receiver.answer = status(422)
+    mode.receiver.responder = status(422)
     [job] = await mode.insert("shop", max_attempts=1)
     await mode.start()
     await until(connection, "SELECT status = 'dead' FROM outbox.job WHERE id = %s", job)

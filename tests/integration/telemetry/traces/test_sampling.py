@@ -234,7 +234,7 @@ async def test_job_with_an_invalid_traceparent_is_counted_once_even_if_retried(
     async def fail_once(arrival: Arrival) -> http.StreamResponse:
         return http.Response(status=500 if is_first_of_a_malformed_job(arrival) else 204)
 
-    receiver.answer = fail_once
+    receiver.responder = fail_once
     traced.configure({"shop": {"url": receiver.url()}})
     for traceparent in (*MALFORMED, UNSAMPLED, None, SAMPLED):
         await connection.execute(INSERT, (traceparent,))

@@ -61,7 +61,7 @@ async def echo_raw_bytes(connection: RawConnection) -> None:
 async def test_replica_logs_no_secrets_and_no_payloads(
     untraced: Installation, receiver: Receiver, connection: Connection
 ) -> None:
-    receiver.answer = echo_or_redirect
+    receiver.responder = echo_or_redirect
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
     async with raw_receiver(echo_raw_bytes) as parrot:
         urls = {
@@ -99,7 +99,7 @@ async def test_replica_logs_no_secrets_and_no_payloads(
 
 
 async def test_check_and_ping_print_no_secrets(untraced: Installation, receiver: Receiver) -> None:
-    receiver.answer = echo_or_redirect
+    receiver.responder = echo_or_redirect
     end = f"{SECRETS['path']}?token={SECRETS['query']}"
     headers = {"Authorization": {"env": "TOKEN"}}
     untraced.configure({"echo": {"url": receiver.url(f"/echo/{end}"), "headers": headers}})

@@ -35,15 +35,15 @@ async def make_healthy(dsn: str) -> str:
     return dsn
 
 
-async def list_databases(site: ServedDashboard, until_answered: str | None = None) -> dict[str, Any]:
-    """Returns the API's database list by name. If `until_answered` is a database, first waits for its backlog."""
+async def list_databases(site: ServedDashboard, wait_for: str | None = None) -> dict[str, Any]:
+    """Returns the API's database list by name. If `wait_for` is a database, first waits for its backlog."""
     found: dict[str, Any] = {}
 
-    async def is_answered() -> bool:
+    async def has_responded() -> bool:
         nonlocal found
         found = {each["name"]: each for each in (await program.get("/admin/api/v1/databases")).json()["databases"]}
-        return until_answered is None or bool(found[until_answered]["backlog"])
+        return wait_for is None or bool(found[wait_for]["backlog"])
 
     async with site.api_client(TOKENS["viewer"]) as program:
-        await eventually(is_answered)
+        await eventually(has_responded)
     return found

@@ -33,9 +33,9 @@ async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashb
         async with dashboard.api_client(TOKENS["admin"]) as program:
             for method, path in PER_DATABASE_ROUTES:
                 body = BODIES.get(path, {}) if method == "POST" else None
-                answer = await program.request(method, f"/admin/api/v1/databases/{name}{path}", json=body)
-                assert answer.status_code == 200, (path, answer.text)
-                texts += answer.text
+                response = await program.request(method, f"/admin/api/v1/databases/{name}{path}", json=body)
+                assert response.status_code == 200, (path, response.text)
+                texts += response.text
         assert f"only-in-{name}" in texts
         assert f"only-in-{other}" not in texts
         assert await contents(twins[other]) == before
@@ -51,8 +51,8 @@ async def test_tenants_with_the_same_name_in_two_databases_are_isolated(
         assert added["tenant"] == "eu/acme"
         assert (await program.get(f"{SOUTH}/{tenant}/endpoints")).json() == {"endpoints": []}
         for method, end in (("GET", ""), ("GET", "/secret"), ("POST", "/pause"), ("DELETE", "")):
-            answer = await program.request(method, f"{SOUTH}/{tenant}/endpoints/{added['name']}{end}")
-            assert answer.status_code == 404
+            response = await program.request(method, f"{SOUTH}/{tenant}/endpoints/{added['name']}{end}")
+            assert response.status_code == 404
         assert (await program.post(f"{SOUTH}/{tenant}/erase")).status_code == 200
         assert len((await program.get(f"{NORTH}/{tenant}/endpoints")).json()["endpoints"]) == 1
     assert await contents(twins["north"]) == before
@@ -68,9 +68,9 @@ async def test_path_without_a_database_returns_400_with_the_correct_path() -> No
     async with silent_server() as silent, multidb_site({"north": silent.dsn}, base="/relay") as site:
         async with site.api_client(TOKENS["admin"]) as program:
             for method, path in (*PER_DATABASE_ROUTES, ("GET", "/tenants/eu%2Facme/endpoints")):
-                answer = await program.request(method, f"/admin/api/v1{path}")
-                assert answer.status_code == 400
-                assert answer.json()["error"].endswith(f"/relay/api/v1/databases/NAME{path.split('?')[0]}")
+                response = await program.request(method, f"/admin/api/v1{path}")
+                assert response.status_code == 400
+                assert response.json()["error"].endswith(f"/relay/api/v1/databases/NAME{path.split('?')[0]}")
         assert not silent.connections
 
 
@@ -80,8 +80,10 @@ async def test_token_roles_apply_per_database_and_401_does_not_reveal_database_n
     async def statuses(token: str | None, database: str) -> list[int]:
         asked = (("GET", "status"), ("POST", "route"), ("GET", "topics"), ("POST", "tenants/acme/portal/link"))
         async with dashboard.api_client(token) as program:
-            answers = [await program.request(how, f"/admin/api/v1/databases/{database}/{path}") for how, path in asked]
-        return [each.status_code for each in answers]
+            responses = [
+                await program.request(how, f"/admin/api/v1/databases/{database}/{path}") for how, path in asked
+            ]
+        return [each.status_code for each in responses]
 
     assert await statuses(None, "north") == await statuses(None, "west") == [401, 401, 401, 401]
     assert await statuses(ENDPOINTS_TOKEN, "north") == [403, 403, 200, 200]
@@ -94,8 +96,8 @@ async def test_bulk_discard_in_a_named_database_rejects_unknown_parameters(
     dashboard: ServedDashboard,
 ) -> None:
     async with dashboard.api_client(TOKENS["admin"]) as program:
-        answer = await program.post(f"{NORTH}/dead/discard?customer=42", json={"destination": "billing"})
-    assert answer.status_code == 400
+        response = await program.post(f"{NORTH}/dead/discard?customer=42", json={"destination": "billing"})
+    assert response.status_code == 400
 
 
 async def test_unreachable_database_returns_503_with_its_name_but_not_its_password() -> None:
@@ -104,10 +106,10 @@ async def test_unreachable_database_returns_503_with_its_name_but_not_its_passwo
         multidb_site({"north": silent.dsn}, timeout_s=0.2) as site,
         site.api_client(TOKENS["viewer"]) as program,
     ):
-        answer = await program.get(f"{NORTH}/status")
-    assert answer.status_code == 503
-    assert answer.json()["error"].startswith("the database north cannot be used")
-    assert PASSWORD not in answer.text
+        response = await program.get(f"{NORTH}/status")
+    assert response.status_code == 503
+    assert response.json()["error"].startswith("the database north cannot be used")
+    assert PASSWORD not in response.text
 
 
 async def test_unresponsive_database_does_not_block_requests_for_another_database(database: str) -> None:

@@ -36,15 +36,15 @@ async def test_database_list_shows_unhealthy_databases_first_with_their_causes(
     gone = make_conninfo(database, dbname="gone", password=PASSWORD)
     dsns = {"a-well": await make_healthy(database), "north": twins["north"], "x-gone": gone, "y-new": new_database}
     async with multidb_site(dsns) as site, site.api_client(TOKENS["viewer"]) as program, site.browser() as viewer:
-        answer = await program.get("/admin/api/v1/databases")
+        response = await program.get("/admin/api/v1/databases")
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
     schema = {
         "$ref": "#/components/schemas/DatabaseList",
         "components": make_strict(document(multidb=True))["components"],
     }
-    Draft202012Validator(schema).validate(answer.json())
-    found = answer.json()["databases"]
+    Draft202012Validator(schema).validate(response.json())
+    found = response.json()["databases"]
     states = [("x-gone", "unavailable"), ("y-new", "unavailable"), ("north", "attention"), ("a-well", "ok")]
     assert [(each["name"], each["state"]) for each in found] == states
     assert 'database "gone" does not exist' in found[0]["remarks"][0]["sentence"]
@@ -53,7 +53,7 @@ async def test_database_list_shows_unhealthy_databases_first_with_their_causes(
     assert re.findall(r'scope="row"><a href="/admin/databases/([\w-]+)/"', page) == [name for name, _ in states]
     assert "3 of 4 databases need attention" in page
     assert "/pause" not in page
-    assert PASSWORD not in page + answer.text
+    assert PASSWORD not in page + response.text
 
 
 async def test_database_that_was_never_synced_is_listed_with_sync_advice(database: str) -> None:
@@ -71,7 +71,7 @@ async def test_unresponsive_database_is_listed_without_blocking_the_other_databa
         multidb_site({"well": await make_healthy(database), "silent": silent.dsn}, wait_s=0.1) as site,
         site.browser() as viewer,
     ):
-        assert list(await list_databases(site, until_answered="well")) == ["silent", "well"]
+        assert list(await list_databases(site, wait_for="well")) == ["silent", "well"]
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
         await silent.asked.wait()
@@ -89,14 +89,14 @@ async def test_duplicate_entry_for_a_database_is_reported_and_has_no_backlog(twi
 
 
 async def test_database_that_stops_responding_is_listed_as_awaited_with_its_last_counts(database: str) -> None:
-    answers = asyncio.Queue[DatabaseSummary]()
-    answers.put_nowait(DatabaseSummary("north", "ok", replicas=2))
-    survey = SummaryCache(await load_directory({"north": database}), lambda _: answers.get(), wait_s=0.05)
+    summaries = asyncio.Queue[DatabaseSummary]()
+    summaries.put_nowait(DatabaseSummary("north", "ok", replicas=2))
+    survey = SummaryCache(await load_directory({"north": database}), lambda _: summaries.get(), wait_s=0.05)
 
-    async def has_the_last_answer() -> bool:
+    async def has_latest_summary() -> bool:
         return [(each.state, each.replicas) for each in await survey.summaries()] == [("awaited", 2)]
 
-    await eventually(has_the_last_answer)
+    await eventually(has_latest_summary)
     await survey.clear()
 
 
@@ -133,8 +133,8 @@ async def test_database_list_and_pause_in_all_databases_require_authorization(
     assert (await anybody.get("/admin/")).status_code == 303
     data = {"form_token": form_token(await viewer.get("/admin/"))}
     for path in ("/admin/all/destinations/billing/pause", "/admin/all/destinations/billing/resume"):
-        answers = [await viewer.get(path), await viewer.post(path, data=data), await admin.post(path, data=data)]
-        assert [each.status_code for each in answers] == [403, 403, 403]
+        summaries = [await viewer.get(path), await viewer.post(path, data=data), await admin.post(path, data=data)]
+        assert [each.status_code for each in summaries] == [403, 403, 403]
 
 
 async def test_pause_in_all_databases_applies_where_possible_and_reports_failures(twins: dict[str, str]) -> None:

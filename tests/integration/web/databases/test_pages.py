@@ -13,10 +13,10 @@ from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log
 from tests.support.web.routes import FORMS, PAGES
 
 
-def targets(answer: httpx.Response) -> set[str]:
+def targets(response: httpx.Response) -> set[str]:
     """Returns the absolute paths in a response's links, forms, resources and redirect."""
-    found = {html.unescape(each) for each in re.findall(r'(?:href|action|src)="(/[^"]*)"', answer.text)}
-    return found | ({answer.headers["location"]} if answer.is_redirect else set())
+    found = {html.unescape(each) for each in re.findall(r'(?:href|action|src)="(/[^"]*)"', response.text)}
+    return found | ({response.headers["location"]} if response.is_redirect else set())
 
 
 async def test_no_page_shows_changes_or_links_to_another_database(twins: dict[str, str]) -> None:
@@ -29,13 +29,13 @@ async def test_no_page_shows_changes_or_links_to_another_database(twins: dict[st
             ids = asked.ids.replace("117", "118")
             data = {"form_token": token, "why": "test", "ids": ids, "destination": asked.destination}
             path = asked.example.replace("/admin", "/relay/databases/south")
-            answer = await admin.request(asked.method, path, data=data if asked in FORMS else None)
-            assert answer.status_code in {200, 303}, path
+            response = await admin.request(asked.method, path, data=data if asked in FORMS else None)
+            assert response.status_code in {200, 303}, path
             assert (
-                answer.is_redirect
-                or 'All databases</a> <span aria-hidden="true">/</span> <strong>south<' in answer.text
+                response.is_redirect
+                or 'All databases</a> <span aria-hidden="true">/</span> <strong>south<' in response.text
             )
-            texts, led_to = texts + answer.text, led_to | targets(answer)
+            texts, led_to = texts + response.text, led_to | targets(response)
     assert "only-in-south" in texts
     assert "north" not in texts
     outside = {each for each in led_to if not each.startswith(("/relay/databases/south/", "/relay/static/"))}
@@ -89,5 +89,5 @@ async def test_error_page_for_a_missing_or_unknown_database_links_to_the_databas
     assert (unnamed.status_code, unknown.status_code) == (400, 404)
     assert "/admin/databases/NAME/jobs/1" in unnamed.text
     assert "<b>" not in unknown.text
-    for answer in (unnamed, unknown):
-        assert {each for each in targets(answer) if "/static/" not in each} == {"/admin/", "/admin/logout"}
+    for response in (unnamed, unknown):
+        assert {each for each in targets(response) if "/static/" not in each} == {"/admin/", "/admin/logout"}

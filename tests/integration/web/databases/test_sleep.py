@@ -43,17 +43,17 @@ async def test_database_list_shows_1000_sleeping_databases_without_connecting_to
         site.api_client(TOKENS["viewer"]) as program,
         site.browser() as viewer,
     ):
-        answer = (await program.get("/admin/api/v1/databases")).json()
+        response = (await program.get("/admin/api/v1/databases")).json()
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/")).text
     assert (silent.connections, known.woken) == ([], [])
-    assert [each["state"] for each in answer["databases"]] == ["ok", *["asleep"] * 1_000]
-    assert [each["asleep"] for each in answer["databases"][:2]] == [None, {"seen_age_s": 120, "next_visit_s": 180}]
+    assert [each["state"] for each in response["databases"]] == ["ok", *["asleep"] * 1_000]
+    assert [each["asleep"] for each in response["databases"][:2]] == [None, {"seen_age_s": 120, "next_visit_s": 180}]
     schema = {
         "$ref": "#/components/schemas/DatabaseList",
         "components": make_strict(document(multidb=True))["components"],
     }
-    Draft202012Validator(schema).validate({**answer, "databases": answer["databases"][:2]})
+    Draft202012Validator(schema).validate({**response, "databases": response["databases"][:2]})
     assert "Nothing needs attention in 1,001 databases" in page
     assert "1,000 of 1,001 databases are sleeping" in page
     assert "last seen 2 min ago, next check in 3 min" in page
@@ -97,8 +97,8 @@ async def test_auto_refresh_shows_a_sleep_notice_without_connecting_to_the_datab
         assert (await viewer.get(f"{base}/", headers={REFRESH_HEADER: "1"})).status_code == 303
         await log_in(viewer, TOKENS["viewer"])
         for path in ("/", "/attempts"):
-            answer = await viewer.get(base + path, headers={REFRESH_HEADER: "1"})
-            assert "This database is sleeping: last seen 2 min ago, next check in 3 min" in answer.text
+            response = await viewer.get(base + path, headers={REFRESH_HEADER: "1"})
+            assert "This database is sleeping: last seen 2 min ago, next check in 3 min" in response.text
     assert silent.connections == []
 
 

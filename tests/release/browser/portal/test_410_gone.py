@@ -21,7 +21,7 @@ async def test_events_after_a_410_are_kept_and_delivered_when_the_endpoint_is_en
     await enable(installation, {"collect_disabled_s": 3_600}, portal={"url": url, "port": port})
     await installation.start()
     await create_endpoint(acme, receiver.url(), description="ERP")
-    receiver.answer = status(410)
+    receiver.responder = status(410)
     await insert(connection, "first")
     await until(connection, "SELECT state = 'disabled' FROM outbox.endpoint")
     await insert(connection, "next")
@@ -33,7 +33,7 @@ async def test_events_after_a_410_are_kept_and_delivered_when_the_endpoint_is_en
         await expect(page.locator("#why")).to_contain_text("Enable it by then to avoid missing events")
         await expect(page.get_by_text("2 events", exact=True)).to_be_visible()
 
-        receiver.answer = accept
+        receiver.responder = accept
         await click_button(page, "Enable")
         await wait_for_statuses(connection, first="done", next="done")
         await page.reload()

@@ -31,7 +31,7 @@ async def application(scope, folder, *, target="", directives=""):
     return URL for ended sessions.
     """
 
-    async def answer(arrival):
+    async def respond(arrival):
         if arrival.path not in {"/frame", "/redirect"}:
             return web.Response(text="<title>Shop</title><h1>Settings</h1>", content_type="text/html", headers=ISOLATED)
         link = (await portal.sessions.create_link("acme")).url
@@ -41,7 +41,7 @@ async def application(scope, folder, *, target="", directives=""):
 
     port = free_port()
     location = f"proxy_pass http://127.0.0.1:{port}{target}; {directives}"
-    async with Receiver(answer) as shop, nginx(folder, location, PLAIN_COOKIE) as proxy:
+    async with Receiver(respond) as shop, nginx(folder, location, PLAIN_COOKIE) as proxy:
         origin = f"http://localhost:{shop.port}"
         settings = {"url": f"{proxy}/relay", "frame_ancestors": [origin], "return_url": f"{origin}/back", **BRAND}
         async with site(scope, port=port, **settings) as portal:

@@ -39,11 +39,11 @@ async def page(chromium, installation, acme, receiver):
 async def test_retry_now_button_works_per_event_and_per_endpoint_and_resend_keeps_the_history(
     page, receiver, connection
 ):
-    receiver.answer = refuse
+    receiver.responder = refuse
     for key, entity in (("first", "order-1"), ("second", "order-1"), ("other", "order-2")):
         await insert(connection, key, entity, topic="invoice.sent" if key == "other" else "order.paid")
     await until(connection, WAITING, 2)
-    receiver.answer = accept
+    receiver.responder = accept
 
     await page.reload()
     await click_link(page, "invoice.sent")
@@ -71,11 +71,11 @@ async def test_retry_now_button_works_per_event_and_per_endpoint_and_resend_keep
 
 
 async def test_changing_the_url_cancels_a_very_long_retry_after_delay(page, receiver, connection):
-    receiver.answer = status(503, Retry_After="99999999")
+    receiver.responder = status(503, Retry_After="99999999")
     for key in ("first", "second"):
         await insert(connection, key)
     await until(connection, WAITING, 1)
-    receiver.answer = accept
+    receiver.responder = accept
 
     await click_link(page, "Settings")
     await page.get_by_label("URL").fill(receiver.url("/repaired"))

@@ -37,8 +37,8 @@ async def page(chromium, installation, acme):
 
 async def verified_by_node(snippet, secrets, arrival):
     headers = json.dumps({name.lower(): value for name, value in arrival.headers.items()})
-    verdicts = f"{json.dumps(secrets)}.map((each) => verified(each, {headers}, Buffer.from({list(arrival.body)})))"
-    script = f"{snippet}\nconsole.log(JSON.stringify({verdicts}))"
+    verifications = f"{json.dumps(secrets)}.map((each) => verified(each, {headers}, Buffer.from({list(arrival.body)})))"
+    script = f"{snippet}\nconsole.log(JSON.stringify({verifications}))"
     node = await asyncio.create_subprocess_exec("node", "--input-type=module", "-e", script, stdout=subprocess.PIPE)
     return json.loads((await node.communicate())[0])
 
@@ -64,12 +64,12 @@ async def test_customer_adds_tests_pauses_and_deletes_an_endpoint_and_verifies_i
     second = await page.locator("#secret").text_content()
     assert first != second
 
-    receiver.answer = refuse
+    receiver.responder = refuse
     await click_link(page, "Test")
     await click_button(page, "Send test event")
     await expect(page.get_by_role("status")).to_contain_text("The test event failed: 422")
     await expect(page.get_by_role("group", name="Response body")).to_have_text("<b>unknown customer</b>")
-    receiver.answer = accept
+    receiver.responder = accept
 
     await click_button(page, "Pause")
     await insert(connection, "small", total=5)
@@ -98,11 +98,11 @@ async def test_customer_adds_tests_pauses_and_deletes_an_endpoint_and_verifies_i
 
 async def test_customer_finds_a_blocked_event_skips_its_blocker_and_resends_the_event(page, acme, receiver, connection):
     await create_endpoint(acme, receiver.url(), description="ERP", on_dead="block")
-    receiver.answer = refuse
+    receiver.responder = refuse
     await insert(connection, "paid")
     await insert(connection, "shipped", topic="order.shipped")
     await wait_for_statuses(connection, paid="dead", shipped="blocked")
-    receiver.answer = accept
+    receiver.responder = accept
 
     await page.reload()
     await click_link(page, "ERP")
@@ -131,12 +131,12 @@ async def test_customer_finds_a_blocked_event_skips_its_blocker_and_resends_the_
 
 async def test_events_that_failed_since_a_given_time_are_resent_in_order(page, acme, receiver, connection):
     await create_endpoint(acme, receiver.url(), description="ERP")
-    receiver.answer = refuse
+    receiver.responder = refuse
     for key in ("old", "a", "b", "c"):
         await insert(connection, key)
     await wait_for_statuses(connection, old="dead", a="dead", b="dead", c="dead")
     await connection.execute("UPDATE outbox.job SET finished_at = now() - interval '2 d' WHERE idempotency_key = 'old'")
-    receiver.answer = accept
+    receiver.responder = accept
     receiver.arrivals.clear()
 
     await page.reload()

@@ -37,7 +37,7 @@ async def upgrade_whose_pods_do_not_start(it: HelmRelease) -> None:
     it.values["destinations"]["audit"]["topics"] = []
     await it.upgrade()
     routed = set(await it.query("SELECT idempotency_key FROM outbox.job WHERE destination = 'audit'"))
-    await until(lambda: routed <= it.traffic.answered("audit"), "the delivery of the waiting jobs")
+    await until(lambda: routed <= it.traffic.completed("audit"), "the delivery of the waiting jobs")
 
     # The second of the two upgrades that remove a destination.
     del it.values["destinations"]["audit"]

@@ -78,7 +78,7 @@ async def add_destination(it: HelmRelease) -> None:
     assert "`relay sync --retire audit`" in output, output
     assert "every registered destination is served" in output, output
     assert not before & await it.pod_names()
-    await until(lambda: it.traffic.answered("audit"), "jobs at the new destination")
+    await until(lambda: it.traffic.completed("audit"), "jobs at the new destination")
 
 
 async def roll_back(it: HelmRelease) -> None:
@@ -97,7 +97,7 @@ async def roll_back(it: HelmRelease) -> None:
     # The destination's jobs have no gaps: from the first to the last, each is either delivered or still waiting.
     waiting = await it.query(WAITING)
     assert waiting
-    numbers = {int(key.rpartition("-")[2]) for key in (*waiting, *it.traffic.answered("audit"))}
+    numbers = {int(key.rpartition("-")[2]) for key in (*waiting, *it.traffic.completed("audit"))}
     assert numbers == set(range(min(numbers), max(numbers) + 1))
 
 

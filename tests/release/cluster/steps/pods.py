@@ -107,12 +107,12 @@ async def delete_by_force(it: HelmRelease) -> None:
         held.add(arrival.key)
         return await asyncio.Future()
 
-    it.receiver.answer = never
+    it.receiver.responder = never
     await until(lambda: held, "a request in flight")
     await it.kubectl(f"delete pods --selector {REPLICAS.format('relay')} --force --grace-period=0")
-    it.receiver.answer = respond_slowly
+    it.receiver.responder = respond_slowly
     await it.rolled_out()
-    await until(lambda: held <= it.traffic.answered("billing"), "the requests in flight to be repeated")
+    await until(lambda: held <= it.traffic.completed("billing"), "the requests in flight to be repeated")
 
 
 def _signed(arrival: Arrival, secret: str) -> bool:
