@@ -178,7 +178,7 @@ async def connection(database: str) -> AsyncIterator[Connection]:
 
 
 @pytest.fixture
-async def _beats(database: str) -> AsyncIterator[None]:
+async def _replica_heartbeats(database: str) -> AsyncIterator[None]:
     """Refreshes the heartbeats of the rows that a test inserts into `outbox.replica`, so that they do not expire."""
     async with keep_replicas_alive(database):
         yield

@@ -12,7 +12,7 @@ import httpx
 import psycopg
 import pytest
 
-from tests.support import incident_counts as surfaces
+from tests.support import incident_counts
 from tests.support.endpoints import installation as endpoints
 from tests.support.incident import DESTINATIONS
 from tests.support.incident_counts import Counts
@@ -79,18 +79,19 @@ class Incident:
 
     async def check_every_number(self) -> None:
         """Checks that every interface shows the true job counts. The table must not change during the check."""
-        true = await surfaces.query_counts(self.connection)
+        true = await incident_counts.query_counts(self.connection)
         shown: dict[str, Callable[[], Awaitable[Counts]]] = {
-            "status": lambda: _read(surfaces.parse_text, self.relay("status")),
+            "status": lambda: _read(incident_counts.parse_text, self.relay("status")),
             "status --json": lambda: _read(
-                lambda out: surfaces.parse_json(json.loads(out)), self.relay("status --json")
+                lambda out: incident_counts.parse_json(json.loads(out)), self.relay("status --json")
             ),
-            "API": lambda: _read(surfaces.parse_json, self.api("/status")),
-            "overview": lambda: _read(surfaces.parse_overview, self.dashboard.get("/admin/")),
-            "metrics": lambda: _read(surfaces.parse_metrics, self.web.scrape()),
-            "API of databases": lambda: _read(surfaces.parse_databases, self.api("/databases", self.databases)),
+            "API": lambda: _read(incident_counts.parse_json, self.api("/status")),
+            "overview": lambda: _read(incident_counts.parse_overview, self.dashboard.get("/admin/")),
+            "metrics": lambda: _read(incident_counts.parse_metrics, self.web.scrape()),
+            "API of databases": lambda: _read(incident_counts.parse_databases, self.api("/databases", self.databases)),
             "list of databases": lambda: _read(
-                lambda page: surfaces.parse_table(page, "Destinations in all databases"), self.databases.get("/admin/")
+                lambda page: incident_counts.parse_table(page, "Destinations in all databases"),
+                self.databases.get("/admin/"),
             ),
         }
         for name, read in shown.items():
@@ -98,9 +99,9 @@ class Incident:
             assert len(found) >= 2 * len(DESTINATIONS), name
             assert found == {key: true[key] for key in found}, name
         for name in ("billing", "archive", "ep.*"):
-            found = surfaces.parse_chart(name, await self.api(f"/traffic?destination={name}"))
+            found = incident_counts.parse_chart(name, await self.api(f"/traffic?destination={name}"))
             assert found == {key: true[key] for key in found}
-        groups = surfaces.parse_json_lines(await self.relay("dead groups --json"))
+        groups = incident_counts.parse_json_lines(await self.relay("dead groups --json"))
         assert sum(each["jobs"] for each in groups) == true["archive", "dead"]
         cancelled = json.loads(await self.relay("job cancel --destination billing --dry-run --json"))
         assert cancelled["changed"] == true["billing", "waiting"]

@@ -79,7 +79,7 @@ def insert(connection: Connection) -> Insert:
 
 
 @pytest.fixture
-async def replica(database: str, _beats: None) -> AsyncIterator[str]:
+async def replica(database: str, _replica_heartbeats: None) -> AsyncIterator[str]:
     """Registers a live replica that serves billing and search and started 90 minutes ago. Yields its name."""
     async with Database(database, name="relay r1-0badcafe") as connections:
         destinations = [Destination(name, "") for name in ("billing", "search")]

@@ -123,7 +123,7 @@ async def test_ping_sends_the_configured_body_and_its_dry_run_redacts_the_secret
 
 
 @pytest.mark.parametrize("entry", [{"body": {}}, {"content_type": "a/b"}, {"send_body": False}])
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_sync_rejects_body_settings_while_a_replica_of_an_earlier_release_runs(
     relay, configured, connection, entry
 ):
@@ -139,7 +139,7 @@ async def test_sync_rejects_body_settings_while_a_replica_of_an_earlier_release_
     assert (await relay("sync")).code == 0
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_replica_of_an_earlier_release_is_detected_even_if_it_only_connects_periodically(relay, connection):
     await connection.execute(REPLICA, ["new", "1.5.0"])
     await connection.execute(
@@ -218,7 +218,7 @@ async def test_destination_status_shows_the_when_and_otherwise_settings(relay, c
 
 
 @pytest.mark.parametrize("entry", [{"query": {"a": "b"}}, CONDITIONAL | {"query": {}}])
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_sync_rejects_the_when_and_query_settings_while_an_earlier_release_runs(
     relay, configured, connection, entry
 ):

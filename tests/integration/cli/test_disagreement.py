@@ -10,7 +10,7 @@ from tests.support.waiting import eventually
 AGE = "UPDATE outbox.replica SET fingerprints = jsonb_set(fingerprints, '{shop,since}', '0')"
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_check_and_status_commands_group_replicas_by_their_destination_url(relay: Relay, connection: Connection):
     await relay("sync")
     await add_mismatched_replicas(connection, "billing")

@@ -25,7 +25,7 @@ def imported(code: str, *arguments: str, **variables: str) -> tuple[set[str], st
 
 
 @pytest.fixture(scope="module")
-def of_click_and_psycopg() -> set[str]:
+def baseline_modules() -> set[str]:
     return imported("import click, psycopg")[0]
 
 
@@ -40,12 +40,12 @@ def of_click_and_psycopg() -> set[str]:
     ids=["version", "help", "completion", "completion of a name"],
 )
 def test_version_help_and_completion_import_fewer_modules_than_click_and_psycopg(
-    of_click_and_psycopg: set[str], arguments: list[str], typed: str, printed: str, configured: Path
+    baseline_modules: set[str], arguments: list[str], typed: str, printed: str, configured: Path
 ) -> None:
     shell = {"_RELAY_COMPLETE": "bash_complete", "COMP_WORDS": typed, "COMP_CWORD": "3"} if typed else {}
     modules, output = imported(_RELAY, *arguments, **shell, RELAY_CONFIG=str(configured))
     assert printed in output
-    assert len(modules) < len(of_click_and_psycopg)
+    assert len(modules) < len(baseline_modules)
     assert modules.isdisjoint({"psycopg", "pydantic", "asyncio"})
 
 

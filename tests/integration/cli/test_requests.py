@@ -65,7 +65,7 @@ async def test_destination_status_lists_the_entries_of_the_requests_setting(rela
     assert "request for * DELETE /{entity_id}; also delivered: 404" in shown
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_sync_rejects_the_requests_setting_while_an_earlier_release_runs(relay, connection):
     await connection.execute(
         "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"

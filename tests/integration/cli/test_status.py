@@ -107,7 +107,7 @@ async def test_status_text_shows_diagnosed_problems_destinations_and_replicas(re
     assert lines[-1] == f"replicas: r1-0badcafe ({__version__}, 1 h 30 min)"
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_status_and_job_show_commands_explain_a_delay_caused_by_a_retry_after_header(
     relay: Relay, insert: Insert, connection: Connection
 ) -> None:

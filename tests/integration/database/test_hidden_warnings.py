@@ -29,7 +29,7 @@ class Warnings(logging.Filter):
 
 
 @pytest.fixture
-def warned() -> Iterator[list[str]]:
+def logged_warnings() -> Iterator[list[str]]:
     seen, loggers = Warnings(), [logging.getLogger(name) for name in ("psycopg", "psycopg.pool")]
     for logger in loggers:
         logger.filters.insert(0, seen)
@@ -43,21 +43,21 @@ def shown(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 
 async def test_psycopg_warnings_about_failed_connection_attempts_are_suppressed(
-    warned: list[str], caplog: pytest.LogCaptureFixture
+    logged_warnings: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         dsn = f"host=127.0.0.1 port={refusing.getsockname()[1]} user=relay dbname=absent"
         async with Database(dsn, name="absent", connect_timeout_s=0.2) as pool:
             # psycopg logs one warning for a failed attempt, and a different warning when it gives up reconnecting.
-            while len(set(warned)) < 2:
+            while len(set(logged_warnings)) < 2:
                 with pytest.raises(UNAVAILABLE_ERRORS):
                     await pool.transact(("now", {}))
     assert shown(caplog) == []
 
 
 async def test_psycopg_warnings_about_a_statement_canceled_twice_are_suppressed(
-    database: str, warned: list[str], caplog: pytest.LogCaptureFixture
+    database: str, logged_warnings: list[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     async with SilencingProxy(int(str(conninfo_to_dict(database)["port"]))) as proxy:
         sent = asyncio.Event()
@@ -74,5 +74,5 @@ async def test_psycopg_warnings_about_a_statement_canceled_twice_are_suppressed(
             await sent.wait()
             await cancel([borrower])
     # psycopg logs one warning for the cancellation, and another for the connection that was closed as a result.
-    assert len(set(warned)) >= 2
+    assert len(set(logged_warnings)) >= 2
     assert shown(caplog) == []

@@ -59,9 +59,9 @@ def large(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 
 @pytest.fixture(scope="session")
-def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
+def planned_when_empty(postgres: Postgres, template: str) -> Iterator[Planner]:
     """A planner that cached its plans while the table was empty, like a relay started before its producers."""
-    dsn = postgres.create_database("surprised", template=template)
+    dsn = postgres.create_database("planned_when_empty", template=template)
     with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
         disable_autovacuum(producer)
         for case in CASES.values():
@@ -72,9 +72,9 @@ def surprised(postgres: Postgres, template: str) -> Iterator[Planner]:
 
 
 @pytest.fixture(scope="session")
-def outgrown(postgres: Postgres, template: str) -> Iterator[Planner]:
+def planned_with_one_job(postgres: Postgres, template: str) -> Iterator[Planner]:
     """A planner that cached its plans after ANALYZE found a single job, like a relay at the start of a burst."""
-    dsn = postgres.create_database("outgrown", template=template)
+    dsn = postgres.create_database("planned_with_one_job", template=template)
     with closing(Planner(dsn)) as planner, psycopg.connect(dsn, autocommit=True) as producer:
         disable_autovacuum(producer)
         producer.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '{}')")
@@ -139,20 +139,20 @@ def test_statement_cost_stays_bounded_with_300_000_waiting_jobs(
 
 @every_case
 def test_plan_cached_for_an_empty_table_stays_cheap_once_the_table_is_full(
-    small: Planner, surprised: Planner, name: str
+    small: Planner, planned_when_empty: Planner, name: str
 ) -> None:
     case = CASES[name]
     ordinary = cost(small, case, "generic", "analysed")
-    assert cost(surprised, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
+    assert cost(planned_when_empty, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
 
 
 @every_case
 def test_plan_cached_for_a_nearly_empty_analyzed_table_stays_cheap_after_a_burst(
-    small: Planner, outgrown: Planner, name: str
+    small: Planner, planned_with_one_job: Planner, name: str
 ) -> None:
     case = CASES[name]
     ordinary = cost(small, case, "generic", "analysed")
-    assert cost(outgrown, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
+    assert cost(planned_with_one_job, case, "generic", "analysed") <= 1.5 * ordinary + case.extra
 
 
 @pytest.mark.parametrize("name", WITH_EXTREMES)

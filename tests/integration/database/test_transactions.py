@@ -27,7 +27,7 @@ CREATE TRIGGER note BEFORE UPDATE ON outbox.job FOR EACH ROW EXECUTE FUNCTION pu
 
 
 @pytest.fixture
-async def noted(connection: Connection) -> AsyncIterator[Jobs]:
+async def recording_jobs(connection: Connection) -> AsyncIterator[Jobs]:
     """A `Jobs` helper, with a trigger that records the transaction's settings whenever a job is updated."""
     await connection.execute(NOTE.encode())
     yield Jobs(connection)
@@ -42,87 +42,91 @@ async def settings(jobs: Jobs, *names: str) -> list[str | None]:
     return found
 
 
-async def test_claim_transaction_is_read_committed_and_read_write(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_claim_transaction_is_read_committed_and_read_write(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
+    assert await settings(recording_jobs, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
 
 
-async def test_settle_transaction_is_read_committed_and_read_write(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_settle_transaction_is_read_committed_and_read_write(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     [job] = await claim(store)
-    await settings(noted)
+    await settings(recording_jobs)
     await store.settle([done(job)])
-    assert await settings(noted, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
+    assert await settings(recording_jobs, "transaction_isolation", "transaction_read_only") == ["read committed", "off"]
 
 
-async def test_claim_has_a_lock_timeout_of_100_ms(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_claim_has_a_lock_timeout_of_100_ms(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    assert await settings(noted, "lock_timeout") == ["100ms"]
+    assert await settings(recording_jobs, "lock_timeout") == ["100ms"]
 
 
-async def test_settle_has_a_lock_timeout_of_500_ms(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_settle_has_a_lock_timeout_of_500_ms(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     [job] = await claim(store)
-    await settings(noted)
+    await settings(recording_jobs)
     await store.settle([done(job)])
-    assert await settings(noted, "lock_timeout") == ["500ms"]
+    assert await settings(recording_jobs, "lock_timeout") == ["500ms"]
 
 
-async def test_statement_and_idle_in_transaction_timeouts_are_30_s(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_statement_and_idle_in_transaction_timeouts_are_30_s(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
     names = "statement_timeout", "idle_in_transaction_session_timeout"
-    assert await settings(noted, *names) == ["30s", "30s"]
+    assert await settings(recording_jobs, *names) == ["30s", "30s"]
 
 
-async def test_transaction_timeout_is_32_s_where_supported(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_transaction_timeout_is_32_s_where_supported(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    has_it = noted.connection.info.server_version >= 170_000
-    assert await settings(noted, "transaction_timeout") == ["32s" if has_it else None]
+    has_it = recording_jobs.connection.info.server_version >= 170_000
+    assert await settings(recording_jobs, "transaction_timeout") == ["32s" if has_it else None]
 
 
-async def test_jit_is_off(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_jit_is_off(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    assert await settings(noted, "jit") == ["off"]
+    assert await settings(recording_jobs, "jit") == ["off"]
 
 
-async def test_seq_scans_and_bitmap_scans_are_disabled(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_seq_scans_and_bitmap_scans_are_disabled(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
     names = "enable_indexscan", "enable_nestloop", "enable_seqscan", "enable_bitmapscan"
-    assert await settings(noted, *names) == ["on", "on", "off", "off"]
+    assert await settings(recording_jobs, *names) == ["on", "on", "off", "off"]
 
 
-async def test_array_nulls_is_on_and_exit_on_error_is_off_for_every_role(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_array_nulls_is_on_and_exit_on_error_is_off_for_every_role(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    assert await settings(noted, "array_nulls", "exit_on_error") == ["on", "off"]
+    assert await settings(recording_jobs, "array_nulls", "exit_on_error") == ["on", "off"]
 
 
-async def test_search_path_is_pg_catalog(store: Store, noted: Jobs) -> None:
-    await noted.add()
+async def test_search_path_is_pg_catalog(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
     await claim(store)
-    assert await settings(noted, "search_path") == ["pg_catalog"]
+    assert await settings(recording_jobs, "search_path") == ["pg_catalog"]
 
 
-async def test_settings_are_reapplied_after_a_reconnect(store: Store, noted: Jobs) -> None:
-    await noted.add()
-    await noted.value("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename LIKE 'relay_%'")
+async def test_settings_are_reapplied_after_a_reconnect(store: Store, recording_jobs: Jobs) -> None:
+    await recording_jobs.add()
+    await recording_jobs.value(
+        "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename LIKE 'relay_%'"
+    )
     running: list[Job] = []
     while not running:
         with contextlib.suppress(*UNAVAILABLE_ERRORS):
             running = await claim(store)
-    assert await settings(noted, "transaction_isolation", "jit") == ["read committed", "off"]
+    assert await settings(recording_jobs, "transaction_isolation", "jit") == ["read committed", "off"]
 
 
-async def test_synchronous_commit_is_on_for_a_settle_and_initially_off_for_a_claim(store: Store, noted: Jobs) -> None:
+async def test_synchronous_commit_is_on_for_a_settle_and_initially_off_for_a_claim(
+    store: Store, recording_jobs: Jobs
+) -> None:
     """A claim switches to a synchronous commit if it starts a job; see test_crash_durability.py."""
-    await noted.add()
+    await recording_jobs.add()
     [job] = await claim(store)
-    assert await settings(noted, "synchronous_commit") == ["off"]
+    assert await settings(recording_jobs, "synchronous_commit") == ["off"]
     await store.settle([done(job)])
-    assert await settings(noted, "synchronous_commit") == ["on"]
+    assert await settings(recording_jobs, "synchronous_commit") == ["on"]

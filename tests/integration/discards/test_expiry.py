@@ -8,7 +8,7 @@ from psycopg import sql
 
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
-from relay.discards import expiry as discarding
+from relay.discards import expiry
 from relay.discards.expiry import Discarder
 from relay.discards.store import DiscardStore
 from relay.model.destination import Destination
@@ -23,7 +23,7 @@ OLD = sql.SQL("now() - interval '2 h'")
 async def test_scan_stops_discarding_after_its_rule_is_removed(
     connections: Database, connection: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(discarding, "_BATCH_SIZE", 2)
+    monkeypatch.setattr(expiry, "_BATCH_SIZE", 2)
     jobs, served = Jobs(connection), ServedDestinations([AGED])
     for lane in range(6):
         await jobs.add(f"e{lane}", created_at=OLD)

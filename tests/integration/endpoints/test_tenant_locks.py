@@ -24,7 +24,7 @@ async def until_blocking_another_session(connection):
 
 
 @pytest.fixture
-def patient(monkeypatch):
+def no_lock_timeout(monkeypatch):
     """Removes the lock timeout, so that calls wait until the test releases its locks, even on a slow machine."""
     monkeypatch.setattr(lock_wait, "_LOCK_TIMEOUT_S", math.inf)
 
@@ -33,7 +33,7 @@ def changing(scope, call, name):
     return create_endpoint(scope) if call == "add" else getattr(changes, call)(scope, name)
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("no_lock_timeout")
 @pytest.mark.parametrize("call", ["add", "pause", "delete"])
 async def test_calls_waiting_for_one_tenants_lock_do_not_exhaust_the_connection_pool(acme, database, connection, call):
     name = await create_endpoint(acme)
@@ -61,7 +61,7 @@ async def test_lock_timeout_raises_an_error_that_says_to_try_again(acme, connect
         assert "nothing was changed, so try again" in str(outcome)
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("no_lock_timeout")
 async def test_concurrent_add_with_the_same_idempotency_key_waits_and_returns_the_first_endpoint(acme, connection):
     async with connection.transaction():
         first = await value(connection, ADD)

@@ -87,76 +87,76 @@ class TwoReplicaScenario:
 
 
 @pytest.fixture
-async def it(store, jobs, caplog):
+async def scenario(store, jobs, caplog):
     caplog.set_level(logging.INFO, "relay")
     await jobs.connection.execute("INSERT INTO outbox.destination (name) VALUES ('a')")
-    scenario = TwoReplicaScenario(store, jobs, caplog)
-    await scenario.two.delivers()
-    await scenario.wait(900)
-    return scenario
+    made = TwoReplicaScenario(store, jobs, caplog)
+    await made.two.delivers()
+    await made.wait(900)
+    return made
 
 
 @pytest.mark.parametrize(("status", "count"), [(422, 1), (422, 6), (500, 1), (failed_check(status=409), 2)])
-async def test_poison_jobs_alone_do_not_mark_an_otherwise_idle_destination_as_failing(it, status, count):
-    bad = await it.bad_jobs(status, count)
+async def test_poison_jobs_alone_do_not_mark_an_otherwise_idle_destination_as_failing(scenario, status, count):
+    bad = await scenario.bad_jobs(status, count)
     for _ in range(3):
-        await it.wait(3_600)
-        await it.fail(status, *bad)
-    assert (await it.state(), it.log()) == ("ok", [])
+        await scenario.wait(3_600)
+        await scenario.fail(status, *bad)
+    assert (await scenario.state(), scenario.log()) == ("ok", [])
 
 
-async def test_http_400_for_a_new_job_counts_as_an_outage_even_if_poison_jobs_also_get_400(it):
-    bad = await it.bad_jobs(400, 6)
-    await it.wait(60)
-    new = await it.fail(400)
-    await it.wait(300)
-    await it.fail(400, new, *bad)
-    assert (await it.state(), it.log()) == ("event", ["failing"])
+async def test_http_400_for_a_new_job_counts_as_an_outage_even_if_poison_jobs_also_get_400(scenario):
+    bad = await scenario.bad_jobs(400, 6)
+    await scenario.wait(60)
+    new = await scenario.fail(400)
+    await scenario.wait(300)
+    await scenario.fail(400, new, *bad)
+    assert (await scenario.state(), scenario.log()) == ("event", ["failing"])
 
 
-async def test_poison_job_failing_with_a_different_status_marks_the_destination_as_failing(it):
-    bad = await it.bad_jobs(422, 1)
-    await it.wait(60)
-    await it.fail(503, *bad)
-    assert (await it.state(), it.log()) == ("failing", ["failing"])
+async def test_poison_job_failing_with_a_different_status_marks_the_destination_as_failing(scenario):
+    bad = await scenario.bad_jobs(422, 1)
+    await scenario.wait(60)
+    await scenario.fail(503, *bad)
+    assert (await scenario.state(), scenario.log()) == ("failing", ["failing"])
 
 
-async def test_recurring_outage_is_detected_when_the_first_new_job_fails(it):
-    await it.bad_jobs(503, 2)
-    await it.wait(30)
-    await it.fail(503)
-    assert await it.state() == "failing"
+async def test_recurring_outage_is_detected_when_the_first_new_job_fails(scenario):
+    await scenario.bad_jobs(503, 2)
+    await scenario.wait(30)
+    await scenario.fail(503)
+    assert await scenario.state() == "failing"
 
 
 @pytest.mark.parametrize("status", [503, failed_check()])
-async def test_recurring_outage_without_new_jobs_is_detected_after_failing_after_s(it, status):
-    first, second = await it.bad_jobs(status, 2)
-    await it.wait(30)
-    await it.fail(status, first)
-    await it.fail(status, second)
-    assert await it.state() == "ok"
-    await it.wait(300)
-    it.one = Reporter(it.store.database)  # a new process has no in-memory state
-    await it.fail(status, first)
-    assert (await it.state(), it.log()) == ("event", ["failing"])
+async def test_recurring_outage_without_new_jobs_is_detected_after_failing_after_s(scenario, status):
+    first, second = await scenario.bad_jobs(status, 2)
+    await scenario.wait(30)
+    await scenario.fail(status, first)
+    await scenario.fail(status, second)
+    assert await scenario.state() == "ok"
+    await scenario.wait(300)
+    scenario.one = Reporter(scenario.store.database)  # a new process has no in-memory state
+    await scenario.fail(status, first)
+    assert (await scenario.state(), scenario.log()) == ("event", ["failing"])
 
 
 @pytest.mark.parametrize("rejected_earlier", [0, 1])
-async def test_destination_is_paused_if_one_new_job_keeps_failing_the_success_when_check(it, rejected_earlier):
-    await it.bad_jobs(failed_check(), rejected_earlier)
-    await it.wait(60)
-    new = await it.fail(failed_check())
-    await it.wait(3_000)
-    await it.fail(failed_check(), new)
-    assert await it.state() == "paused"
+async def test_destination_is_paused_if_one_new_job_keeps_failing_the_success_when_check(scenario, rejected_earlier):
+    await scenario.bad_jobs(failed_check(), rejected_earlier)
+    await scenario.wait(60)
+    new = await scenario.fail(failed_check())
+    await scenario.wait(3_000)
+    await scenario.fail(failed_check(), new)
+    assert await scenario.state() == "paused"
 
 
 @pytest.mark.parametrize("fault", [ErrorClass.DNS, ErrorClass.CONNECT, ErrorClass.TLS, ErrorClass.EGRESS])
-async def test_unreachable_receiver_counts_as_failing_despite_a_delivery_between_failures(it, fault):
-    waiting = await it.bad_jobs(fault, 1)
-    await it.wait(30)
-    await it.fail(fault, *waiting)
-    assert (await it.state(), it.log()) == ("failing", ["failing"])
+async def test_unreachable_receiver_counts_as_failing_despite_a_delivery_between_failures(scenario, fault):
+    waiting = await scenario.bad_jobs(fault, 1)
+    await scenario.wait(30)
+    await scenario.fail(fault, *waiting)
+    assert (await scenario.state(), scenario.log()) == ("failing", ["failing"])
 
 
 @pytest.mark.parametrize(
@@ -179,89 +179,91 @@ async def test_unreachable_receiver_counts_as_failing_despite_a_delivery_between
         (failed_check(BodyCheckError.MISMATCH, b"<html>Maintenance</html>"), 2, None, "event"),
     ],
 )
-async def test_two_new_jobs_blocked_by_a_poison_job_can_mark_the_destination_as_failing(it, status, new, run_at, state):
-    bad = await it.fail(status, await it.jobs.add("order-1"))
-    followers = await it.jobs.add_many(2, "order-1", run_at=run_at)
-    await it.wait(30)
-    await it.two.delivers()
-    await it.wait(60)
+async def test_two_new_jobs_blocked_by_a_poison_job_can_mark_the_destination_as_failing(
+    scenario, status, new, run_at, state
+):
+    bad = await scenario.fail(status, await scenario.jobs.add("order-1"))
+    followers = await scenario.jobs.add_many(2, "order-1", run_at=run_at)
+    await scenario.wait(30)
+    await scenario.two.delivers()
+    await scenario.wait(60)
     for number, each in enumerate(reversed(followers)):
-        await it.jobs.change(each, "status = 'blocked'" + ", created_at = now()" * (number < new))
-    await it.fail(status, bad)
-    assert await it.state() == "ok"
-    await it.wait(300)
-    await it.fail(status, bad)
-    assert await it.state() == state
+        await scenario.jobs.change(each, "status = 'blocked'" + ", created_at = now()" * (number < new))
+    await scenario.fail(status, bad)
+    assert await scenario.state() == "ok"
+    await scenario.wait(300)
+    await scenario.fail(status, bad)
+    assert await scenario.state() == state
 
 
-async def test_deliveries_from_another_database_do_not_mask_an_outage(it):
-    failing = await it.fail(500)
-    await it.wait(300)
-    it.one.end(done(replace(job(9, destination="a"), database_name="south")))
-    await it.fail(500, failing)
-    assert (await it.state(), it.log()) == ("event", ["failing"])
+async def test_deliveries_from_another_database_do_not_mask_an_outage(scenario):
+    failing = await scenario.fail(500)
+    await scenario.wait(300)
+    scenario.one.end(done(replace(job(9, destination="a"), database_name="south")))
+    await scenario.fail(500, failing)
+    assert (await scenario.state(), scenario.log()) == ("event", ["failing"])
 
 
-async def test_last_delivery_timestamp_in_the_future_does_not_mask_an_outage(it):
-    await it.wait(-7_200)
-    await it.fail(503)
-    assert await it.state() == "failing"
+async def test_last_delivery_timestamp_in_the_future_does_not_mask_an_outage(scenario):
+    await scenario.wait(-7_200)
+    await scenario.fail(503)
+    assert await scenario.state() == "failing"
 
 
-async def test_failure_that_precedes_the_last_delivery_is_ignored_when_reported_late(it):
-    it.one.queue.failure_detector.record(retry(job(1, destination="a")), time.monotonic() - 60)
-    await it.two.delivers()
-    await it.one.report()
-    assert await it.state() == "ok"
+async def test_failure_that_precedes_the_last_delivery_is_ignored_when_reported_late(scenario):
+    scenario.one.queue.failure_detector.record(retry(job(1, destination="a")), time.monotonic() - 60)
+    await scenario.two.delivers()
+    await scenario.one.report()
+    assert await scenario.state() == "ok"
 
 
-async def test_single_failure_followed_by_a_delivery_is_not_logged(it):
-    await it.fail(500)
-    await it.one.delivers()
-    assert (await it.state(), it.log()) == ("ok", [])
+async def test_single_failure_followed_by_a_delivery_is_not_logged(scenario):
+    await scenario.fail(500)
+    await scenario.one.delivers()
+    assert (await scenario.state(), scenario.log()) == ("ok", [])
 
 
-async def test_first_failure_is_logged_if_nothing_was_ever_delivered(it):
-    await it.jobs.connection.execute("DELETE FROM outbox.last_delivery")
-    await it.fail(401)
-    assert it.log() == ["failing"]
+async def test_first_failure_is_logged_if_nothing_was_ever_delivered(scenario):
+    await scenario.jobs.connection.execute("DELETE FROM outbox.last_delivery")
+    await scenario.fail(401)
+    assert scenario.log() == ["failing"]
 
 
-async def test_destination_is_logged_as_failing_once_first_attempts_fail_for_a_minute(it):
-    await it.fail(401)
-    await it.wait(90)
-    await it.fail(401)
-    assert it.log() == ["failing"]
+async def test_destination_is_logged_as_failing_once_first_attempts_fail_for_a_minute(scenario):
+    await scenario.fail(401)
+    await scenario.wait(90)
+    await scenario.fail(401)
+    assert scenario.log() == ["failing"]
 
 
-async def wait_until_peer_delivery_is_seen(it):
+async def wait_until_peer_delivery_is_seen(scenario):
     """Delivers jobs on the second replica until the first replica sees that the destination has recovered.
 
     This may take several deliveries, because the replicas' clocks agree only to within the duration of a statement.
     """
 
     async def has_seen_delivery():
-        await it.two.delivers()
-        await it.one.report()
-        return it.one.queue.failure_detector.has_recovered
+        await scenario.two.delivers()
+        await scenario.one.report()
+        return scenario.one.queue.failure_detector.has_recovered
 
     await eventually(has_seen_delivery)
 
 
-async def test_open_breaker_is_not_reported_after_a_peer_delivers_until_the_next_local_failure(it):
-    await it.fail(502, *[await it.fail(502)] * FAILURES_TO_OPEN)
-    assert it.breaker() == (True, True)
-    await wait_until_peer_delivery_is_seen(it)
-    assert (it.breaker(), it.log()) == ((False, False), ["failing", "recovered"])
-    await it.fail(502)
-    await wait_until_peer_delivery_is_seen(it)
-    assert it.breaker() == (True, True)
+async def test_open_breaker_is_not_reported_after_a_peer_delivers_until_the_next_local_failure(scenario):
+    await scenario.fail(502, *[await scenario.fail(502)] * FAILURES_TO_OPEN)
+    assert scenario.breaker() == (True, True)
+    await wait_until_peer_delivery_is_seen(scenario)
+    assert (scenario.breaker(), scenario.log()) == ((False, False), ["failing", "recovered"])
+    await scenario.fail(502)
+    await wait_until_peer_delivery_is_seen(scenario)
+    assert scenario.breaker() == (True, True)
 
 
-async def test_replica_logs_the_destination_as_failing_once_if_only_its_peer_can_deliver(it):
+async def test_replica_logs_the_destination_as_failing_once_if_only_its_peer_can_deliver(scenario):
     for _ in range(6):
-        it.one.end(retry(job(1, destination="a")))
-        it.one.queue.failure_detector.record_fleet_delivery(time.monotonic())
-        await it.two.delivers()
-        await it.one.report()
-    assert it.log() == ["failing"]
+        scenario.one.end(retry(job(1, destination="a")))
+        scenario.one.queue.failure_detector.record_fleet_delivery(time.monotonic())
+        await scenario.two.delivers()
+        await scenario.one.report()
+    assert scenario.log() == ["failing"]

@@ -87,38 +87,40 @@ def new_stage() -> Iterator[Callable[[Side], SideRunner]]:
 
 
 @pytest.fixture(scope="module")
-async def lives(new_stage: Callable[[Side], SideRunner]) -> dict[str, LifecycleCosts]:
+async def lifecycle_costs(new_stage: Callable[[Side], SideRunner]) -> dict[str, LifecycleCosts]:
     return {kind: await measure_lifecycle(new_stage(side)) for kind, side in SIDES.items()}
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_insert_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
-    assert len(PAYLOAD) < lives[kind]["insert"].wal_bytes <= TOLERANCE_FACTOR * INSERT_WAL_BYTES[kind]
+def test_insert_stays_within_its_wal_budget(lifecycle_costs: dict[str, LifecycleCosts], kind: str) -> None:
+    assert len(PAYLOAD) < lifecycle_costs[kind]["insert"].wal_bytes <= TOLERANCE_FACTOR * INSERT_WAL_BYTES[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_insert_stays_within_its_buffer_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
-    assert 0 < lives[kind]["insert"].buffers <= TOLERANCE_FACTOR * INSERT_BUFFERS[kind]
+def test_insert_stays_within_its_buffer_budget(lifecycle_costs: dict[str, LifecycleCosts], kind: str) -> None:
+    assert 0 < lifecycle_costs[kind]["insert"].buffers <= TOLERANCE_FACTOR * INSERT_BUFFERS[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_delivery_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
+def test_delivery_stays_within_its_wal_budget(lifecycle_costs: dict[str, LifecycleCosts], kind: str) -> None:
     usual, times = BASELINE[f"wal_bytes.{kind}"]
-    assert 0 < lives[kind]["delivery"].wal_bytes <= times * usual
+    assert 0 < lifecycle_costs[kind]["delivery"].wal_bytes <= times * usual
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_whole_job_lifecycle_stays_within_its_wal_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
-    assert lives[kind]["whole"].wal_bytes <= TOLERANCE_FACTOR * LIFE_WAL_BYTES[kind]
+def test_whole_job_lifecycle_stays_within_its_wal_budget(lifecycle_costs: dict[str, LifecycleCosts], kind: str) -> None:
+    assert lifecycle_costs[kind]["whole"].wal_bytes <= TOLERANCE_FACTOR * LIFE_WAL_BYTES[kind]
 
 
 @pytest.mark.parametrize("kind", SIDES)
-def test_whole_job_lifecycle_stays_within_its_buffer_budget(lives: dict[str, LifecycleCosts], kind: str) -> None:
-    assert lives[kind]["whole"].buffers <= TOLERANCE_FACTOR * LIFE_BUFFERS[kind]
+def test_whole_job_lifecycle_stays_within_its_buffer_budget(
+    lifecycle_costs: dict[str, LifecycleCosts], kind: str
+) -> None:
+    assert lifecycle_costs[kind]["whole"].buffers <= TOLERANCE_FACTOR * LIFE_BUFFERS[kind]
 
 
 async def test_deleting_jobs_on_delivery_writes_less_wal_than_pruning_later(
-    lives: dict[str, LifecycleCosts], new_stage: Callable[[Side], SideRunner]
+    lifecycle_costs: dict[str, LifecycleCosts], new_stage: Callable[[Side], SideRunner]
 ) -> None:
     deleting = await measure_lifecycle(new_stage(RELAY), keep_done=False)
-    assert deleting["whole"].wal_bytes < lives["unordered"]["whole"].wal_bytes
+    assert deleting["whole"].wal_bytes < lifecycle_costs["unordered"]["whole"].wal_bytes

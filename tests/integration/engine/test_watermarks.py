@@ -13,12 +13,11 @@ from relay.config.sections import RetentionSection
 from relay.database.clock import DatabaseClock
 from relay.database.connection.pool import Database
 from relay.database.statements import SQL
-from relay.engine.claim import loops as fronts_module
+from relay.engine.claim import loops as claim_loops
 from relay.engine.claim.loops import WatermarkPoll
 from relay.engine.leases import sweep
 from relay.engine.leases.sweep import Sweeper
-from relay.engine.vacuum import full_scan, watermarks
-from relay.engine.vacuum import positions as rules
+from relay.engine.vacuum import full_scan, positions, watermarks
 from relay.maintenance import gauges
 from relay.maintenance.gauges import Sampler
 from relay.maintenance.watermark import WatermarkUpdater
@@ -38,8 +37,8 @@ Move = Callable[[], Awaitable[list[int] | None]]
 
 @pytest.fixture(autouse=True)
 def _no_margin_and_no_full_pass_hides_a_miss(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fronts_module, "_MARGIN_S", 0.0)
-    monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", math.inf)
+    monkeypatch.setattr(claim_loops, "_MARGIN_S", 0.0)
+    monkeypatch.setattr(positions, "_MIN_FULL_SCAN_INTERVAL_S", math.inf)
 
 
 @pytest.fixture
@@ -151,8 +150,8 @@ async def test_watermark_poll_finds_old_jobs_of_a_newly_added_destination(pool: 
 async def test_periodic_full_scan_finds_a_manually_redriven_job(
     pool: Database, store: Store, jobs: Jobs, move: Move, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rules, "_MIN_FULL_SCAN_INTERVAL_S", 0.0)
-    monkeypatch.setattr(rules, "_FULL_SCAN_INTERVAL_FACTOR", 0)
+    monkeypatch.setattr(positions, "_MIN_FULL_SCAN_INTERVAL_S", 0.0)
+    monkeypatch.setattr(positions, "_FULL_SCAN_INTERVAL_FACTOR", 0)
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])

@@ -19,7 +19,7 @@ from tests.support.incident_tracker import check_twice, make_tracker
 from tests.support.queries import rows
 from tests.support.web.incident import record_incident
 
-pytestmark = pytest.mark.usefixtures("_beats")
+pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
 
 LATE = """INSERT INTO outbox.job (destination, topic, payload, created_at, run_at)
           VALUES ('{}', 't', '1', now() - interval '1 h', now() - interval '1 h')"""

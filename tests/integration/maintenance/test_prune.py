@@ -170,37 +170,37 @@ async def test_retention_skips_locked_attempts(store: Store, jobs: Jobs, databas
 
 
 @pytest.fixture
-async def careless(open_database: Callable[..., Awaitable[Database]]) -> Store:
+async def deleting_store(open_database: Callable[..., Awaitable[Database]]) -> Store:
     """A store with `keep_done=False`, which deletes jobs on delivery."""
-    return Store(await open_database("careless"), locked_by="careless", lease_s=LEASE_S, keep_done=False)
+    return Store(await open_database("deleting"), locked_by="deleting", lease_s=LEASE_S, keep_done=False)
 
 
-async def test_settle_without_keep_done_deletes_only_delivered_jobs(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_deletes_only_delivered_jobs(deleting_store: Store, jobs: Jobs) -> None:
     delivered, failed, given_up = await jobs.add_many(3)
-    by_id = {job.id: job for job in await claim(careless)}
+    by_id = {job.id: job for job in await claim(deleting_store)}
     batch = [done(by_id[delivered]), retry(by_id[failed]), dead(by_id[given_up], blocks=False)]
-    assert settled_ids(await careless.settle(batch)) == {delivered, failed, given_up}
+    assert settled_ids(await deleting_store.settle(batch)) == {delivered, failed, given_up}
     assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job") == [failed, given_up]
     assert await jobs.value("SELECT array_agg(trace_id) FROM outbox.attempt") == [TRACE, TRACE]
 
 
-async def test_settle_without_keep_done_still_advances_the_lane(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_still_advances_the_lane(deleting_store: Store, jobs: Jobs) -> None:
     _, second, third = await jobs.add_many(3, "e")
-    [job] = await claim(careless)
-    [started] = (await careless.settle([done(job, chain=True)])).started
+    [job] = await claim(deleting_store)
+    [started] = (await deleting_store.settle([done(job, chain=True)])).started
     assert started.id == second
-    await careless.settle([done(started)])
-    assert await claim_ids(careless) == [third]
+    await deleting_store.settle([done(started)])
+    assert await claim_ids(deleting_store) == [third]
     assert await jobs.stranded() == []
 
 
-async def test_settle_without_keep_done_deletes_nothing_for_a_stale_outcome(careless: Store, jobs: Jobs) -> None:
+async def test_settle_without_keep_done_deletes_nothing_for_a_stale_outcome(deleting_store: Store, jobs: Jobs) -> None:
     id_ = await jobs.add()
-    [late] = await claim(careless)
+    [late] = await claim(deleting_store)
     await jobs.change(id_, "claims = claims + 1")
-    assert settled_ids(await careless.settle([done(late)])) == set()
+    assert settled_ids(await deleting_store.settle([done(late)])) == set()
     await jobs.change(id_, "claims = claims - 1, locked_by = 'other'")
-    assert settled_ids(await careless.settle([done(late)])) == set()
+    assert settled_ids(await deleting_store.settle([done(late)])) == set()
     assert await jobs.statuses(id_) == ["running"]
 
 

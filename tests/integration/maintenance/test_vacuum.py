@@ -42,7 +42,7 @@ async def holder(database: str) -> AsyncIterator[Connection]:
 
 
 @pytest.fixture
-def named(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
+def wait_for_blocker(pool: Database, jobs: Jobs, monkeypatch: pytest.MonkeyPatch) -> Named:
     """A function that polls the status until the vacuum blocker has the given label, and returns that status.
 
     Polling is needed because autovacuum may briefly hold an older snapshot.
@@ -71,56 +71,56 @@ async def test_recent_transaction_is_not_reported_as_blocking_vacuum(
 
 @pytest.mark.parametrize("statement", [SNAPSHOT, WRITE])
 async def test_status_shows_the_session_that_blocks_vacuum_and_how_to_terminate_it(
-    named: Named, holder: Connection, statement: bytes
+    wait_for_blocker: Named, holder: Connection, statement: bytes
 ) -> None:
     await holder.execute(statement)
     pid = holder.info.backend_pid
-    text = status_text(await named(f"session {pid}"))
+    text = status_text(await wait_for_blocker(f"session {pid}"))
     assert f"vacuum is held back by session {pid} (user postgres, application report" in text
     assert f"SELECT pg_terminate_backend({pid})" in text
     assert "\x1b[2J" not in text
 
 
 async def test_long_pg_dump_with_few_dead_rows_causes_no_vacuum_held_back_finding(
-    named: Named, holder: Connection, monkeypatch: pytest.MonkeyPatch
+    wait_for_blocker: Named, holder: Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(table_rules, "MIN_DEAD_ROWS", USUAL_DEAD_ROWS)
     await holder.execute("SET application_name = pg_dump")
     await holder.commit()
     await holder.execute(SNAPSHOT)
-    found = await named(f"session {holder.info.backend_pid}")
+    found = await wait_for_blocker(f"session {holder.info.backend_pid}")
     assert "vacuum_held_back" not in [each.code for each in found.findings]
     assert found.vacuum_holder.remedy.startswith("let the backup finish")
 
 
 async def test_older_writer_in_another_database_is_reported_as_the_vacuum_blocker(
-    named: Named, holder: Connection, database: str
+    wait_for_blocker: Named, holder: Connection, database: str
 ) -> None:
     async with await psycopg.AsyncConnection.connect(make_conninfo(database, dbname="postgres")) as writer:
         await writer.execute(WRITE)
         await holder.execute(SNAPSHOT)
-        assert (await named(f"session {writer.info.backend_pid}")).vacuum_holder is not None
+        assert (await wait_for_blocker(f"session {writer.info.backend_pid}")).vacuum_holder is not None
 
 
 async def test_status_shows_a_valid_rollback_for_a_prepared_transaction_that_blocks_vacuum(
-    named: Named, connection: Connection
+    wait_for_blocker: Named, connection: Connection
 ) -> None:
     await connection.execute("BEGIN")
     xid = await Jobs(connection).value("SELECT pg_current_xact_id()::xid::text")
     await connection.execute("PREPARE TRANSACTION 'it''s {name}'")
     rollback = b"ROLLBACK PREPARED 'it''s {name}'"
     try:
-        said = status_text(await named(f"prepared {xid}"))
+        said = status_text(await wait_for_blocker(f"prepared {xid}"))
         assert f"{rollback.decode()} in the database {connection.info.dbname}" in said
     finally:
         await connection.execute(rollback)
 
 
 async def test_vacuum_holder_gauge_is_labeled_with_the_blocking_session(
-    named: Named, pool: Database, holder: Connection
+    wait_for_blocker: Named, pool: Database, holder: Connection
 ) -> None:
     await holder.execute(SNAPSHOT)
-    await named(label := f"session {holder.info.backend_pid}")
+    await wait_for_blocker(label := f"session {holder.info.backend_pid}")
     one = Sampler(
         pool, Counters([]), locked_by="first", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
     )

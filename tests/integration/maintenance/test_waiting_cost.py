@@ -98,10 +98,15 @@ async def maintained(several, connection, monkeypatch):
 
 async def test_maintenance_reads_at_most_twice_as_much_with_ten_times_the_scheduled_jobs(maintained):
     async def buffers_per_round(jobs):
-        it = await maintained(jobs, "7 d")
-        await it.sample_until(lambda: it.sampler.shared_count.is_unchanged)
-        read = await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded, it.discarder.scan)
-        assert ("relay.backlog.scheduled", "large", "", jobs) in it.sampler.gauges
+        maintenance = await maintained(jobs, "7 d")
+        await maintenance.sample_until(lambda: maintenance.sampler.shared_count.is_unchanged)
+        read = await maintenance.read_by(
+            maintenance.sampler.step,
+            maintenance.sweeper.reclaim,
+            maintenance.sweeper.repair_stranded,
+            maintenance.discarder.scan,
+        )
+        assert ("relay.backlog.scheduled", "large", "", jobs) in maintenance.sampler.gauges
         return read
 
     few, many = await buffers_per_round(1_000), await buffers_per_round(10_000)
@@ -109,9 +114,9 @@ async def test_maintenance_reads_at_most_twice_as_much_with_ten_times_the_schedu
 
 
 async def test_scheduled_jobs_stay_exempt_from_scans_while_the_backlog_count_is_reread(maintained):
-    it = await maintained(1_000, "7 d")
-    shared = it.sampler.shared_count
-    await it.sample_until(lambda: shared.has_only_scheduled("large"))
+    maintenance = await maintained(1_000, "7 d")
+    shared = maintenance.sampler.shared_count
+    await maintenance.sample_until(lambda: shared.has_only_scheduled("large"))
     refresh = asyncio.create_task(shared.refresh(every_s=0, for_s=1))
     await asyncio.sleep(0)  # the refresh is now waiting for the database
     is_exempt = shared.has_only_scheduled("large")
@@ -121,12 +126,14 @@ async def test_scheduled_jobs_stay_exempt_from_scans_while_the_backlog_count_is_
 
 async def test_sampler_reads_little_of_a_large_backlog_that_is_already_counted(maintained, monkeypatch):
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
-    it = await maintained(12_000)
-    await it.sample_until(lambda: it.sampler.shared_count.count and it.sampler.shared_count.count.period_s)
-    usual = await it.read_by(it.sampler.step)
+    maintenance = await maintained(12_000)
+    await maintenance.sample_until(
+        lambda: maintenance.sampler.shared_count.count and maintenance.sampler.shared_count.count.period_s
+    )
+    usual = await maintenance.read_by(maintenance.sampler.step)
     monkeypatch.setattr("relay.operator.status.snapshot._LARGE_BACKLOG", 10_000)
-    assert 0 < await it.read_by(it.sampler.step) < usual / 4
-    assert ("relay.backlog.due", "large", "", 12_000) in it.sampler.gauges
+    assert 0 < await maintenance.read_by(maintenance.sampler.step) < usual / 4
+    assert ("relay.backlog.due", "large", "", 12_000) in maintenance.sampler.gauges
 
 
 async def test_lane_repair_skips_its_scan_until_the_backlog_count_finds_a_stuck_lane(maintained, monkeypatch):
@@ -155,20 +162,24 @@ async def test_maintenance_cost_stays_bounded_with_a_large_backlog_while_vacuum_
     monkeypatch.setattr("relay.rules.diagnosis.backlog._PERIOD_FACTOR", 10**9)
 
     async def buffers_per_round(waiting, delivered):
-        it = await maintained(waiting)
-        async with await psycopg.AsyncConnection.connect(it.connection.info.dsn) as holder:
+        maintenance = await maintained(waiting)
+        async with await psycopg.AsyncConnection.connect(maintenance.connection.info.dsn) as holder:
             await holder.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             await holder.execute("SELECT FROM outbox.destination")
-            await deliver(it.connection, "healthy", delivered)
-            await it.connection.execute("SELECT pg_stat_force_next_flush()")
-            await it.sample_until(
+            await deliver(maintenance.connection, "healthy", delivered)
+            await maintenance.connection.execute("SELECT pg_stat_force_next_flush()")
+            await maintenance.sample_until(
                 lambda: (
-                    it.sampler.watermark and it.sampler.shared_count.count and it.sampler.shared_count.count.period_s
+                    maintenance.sampler.watermark
+                    and maintenance.sampler.shared_count.count
+                    and maintenance.sampler.shared_count.count.period_s
                 )
             )
-            assert it.sampler.watermark.left_out == ["large"]
-            await it.sampler.step()
-            return await it.read_by(it.sampler.step, it.sweeper.reclaim, it.sweeper.repair_stranded)
+            assert maintenance.sampler.watermark.left_out == ["large"]
+            await maintenance.sampler.step()
+            return await maintenance.read_by(
+                maintenance.sampler.step, maintenance.sweeper.reclaim, maintenance.sweeper.repair_stranded
+            )
 
     small, large = await buffers_per_round(1_000, 500), await buffers_per_round(10_000, 5_000)
     assert 0 < large <= 2 * small

@@ -17,12 +17,11 @@ from relay.database.connection.pool import Database
 from relay.database.connection.probe import probe_database
 from relay.errors import DatabaseUnavailableError
 from relay.multidb.listing import read_list
-from tests.support import clock
-from tests.support import fake_dns as resolving
+from tests.support import clock, fake_dns
 from tests.support.proxies.silencing import SilencingProxy
 from tests.support.waiting import eventually
 
-names, skip_time = resolving.names, clock.skip_time
+names, skip_time = fake_dns.names, clock.skip_time
 
 # This is longer than any test runs, so a wait cannot end because of this timeout.
 NEVER_S = 3_600

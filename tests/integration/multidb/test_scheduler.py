@@ -79,25 +79,25 @@ def jobs(database, *ids, **fields):
 
 
 async def test_jobs_with_the_same_id_in_two_databases_are_settled_separately():
-    async with scheduling() as it:
-        it.a.accept(jobs("a", 1))
-        it.b.accept(jobs("b", 1))
-        await eventually(lambda: len(it.running) == 2, every_s=0)
-        it.running["b", 1].set()
-        await eventually(lambda: it.settled, every_s=0)
-        assert it.settled == [("b", 1, "done")]
+    async with scheduling() as setup:
+        setup.a.accept(jobs("a", 1))
+        setup.b.accept(jobs("b", 1))
+        await eventually(lambda: len(setup.running) == 2, every_s=0)
+        setup.running["b", 1].set()
+        await eventually(lambda: setup.settled, every_s=0)
+        assert setup.settled == [("b", 1, "done")]
 
 
 async def test_unfinished_claim_does_not_reduce_the_capacity_offered_to_another_database():
-    async with scheduling() as it:
-        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [2, 2]
+    async with scheduling() as setup:
+        assert [intake.capacity("shop").jobs for intake in (setup.a, setup.b)] == [2, 2]
 
 
 async def test_connection_slots_reserved_by_an_unfinished_claim_expire():
-    async with scheduling() as it:
-        it.a.capacity("shop")
-        assert it.slots.allocator.taken == 2
-        await eventually(lambda: it.slots.allocator.taken == 0, every_s=0)
+    async with scheduling() as setup:
+        setup.a.capacity("shop")
+        assert setup.slots.allocator.taken == 2
+        await eventually(lambda: setup.slots.allocator.taken == 0, every_s=0)
 
 
 async def test_slot_reservation_timeout_doubles_until_it_outlasts_a_slow_claim(skip_time):
@@ -116,69 +116,69 @@ async def test_slot_reservation_timeout_doubles_until_it_outlasts_a_slow_claim(s
 
 
 async def test_concurrent_claims_keep_one_batch_beyond_capacity_and_release_the_rest():
-    async with scheduling() as it:
-        inlets = {"a": it.a, "b": it.b, "c": it.c}
+    async with scheduling() as setup:
+        inlets = {"a": setup.a, "b": setup.b, "c": setup.c}
         for intake in inlets.values():
             intake.capacity("shop")
         for name, intake in inlets.items():
             intake.accept(jobs(name, 1, 2))
-        assert it.settled == [("c", 1, "pending"), ("c", 2, "pending")]
+        assert setup.settled == [("c", 1, "pending"), ("c", 2, "pending")]
 
 
 async def test_jobs_beyond_the_payload_budget_are_released():
-    async with scheduling(payload_bytes=1_000) as it:
-        it.a.accept(jobs("a", 1, body=b"x" * 900_000))
-        it.b.accept(jobs("b", 1, body=b"x" * 900_000))
-        assert it.settled == [("b", 1, "pending")]
+    async with scheduling(payload_bytes=1_000) as setup:
+        setup.a.accept(jobs("a", 1, body=b"x" * 900_000))
+        setup.b.accept(jobs("b", 1, body=b"x" * 900_000))
+        assert setup.settled == [("b", 1, "pending")]
 
 
 async def test_small_jobs_are_kept_when_the_payload_budget_is_exceeded():
-    async with scheduling(payload_bytes=1_000) as it:
-        it.a.accept(jobs("a", 1, body=b"x" * 900_000))
-        it.b.accept(jobs("b", 1))
-        assert it.settled == []
+    async with scheduling(payload_bytes=1_000) as setup:
+        setup.a.accept(jobs("a", 1, body=b"x" * 900_000))
+        setup.b.accept(jobs("b", 1))
+        assert setup.settled == []
 
 
 async def test_database_keeps_its_turn_until_its_next_job_fits_in_memory():
-    async with scheduling() as it:
-        for port, needed_bytes in ((it.a, 0), (it.b, 900_000)):
+    async with scheduling() as setup:
+        for port, needed_bytes in ((setup.a, 0), (setup.b, 900_000)):
             port.capacity("shop")
             port.report_backlog("shop", has_more=True, has_retries=False, limit="payload", needed_bytes=needed_bytes)
-        assert [port.capacity("shop").jobs > 0 for port in (it.a, it.b)] == [False, True]
+        assert [port.capacity("shop").jobs > 0 for port in (setup.a, setup.b)] == [False, True]
 
 
 async def test_next_database_is_woken_if_the_first_waiting_database_does_not_claim():
-    async with scheduling() as it:
-        it.c.accept(jobs("c", 1, 2))
-        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 0]
-        await eventually(lambda: it.running, every_s=0)
-        it.running["c", 1].set()
-        assert [await it.woken.get(), await it.woken.get()] == ["a", "b"]
+    async with scheduling() as setup:
+        setup.c.accept(jobs("c", 1, 2))
+        assert [intake.capacity("shop").jobs for intake in (setup.a, setup.b)] == [0, 0]
+        await eventually(lambda: setup.running, every_s=0)
+        setup.running["c", 1].set()
+        assert [await setup.woken.get(), await setup.woken.get()] == ["a", "b"]
 
 
 async def test_removing_a_database_releases_only_its_own_jobs():
-    async with scheduling() as it:
-        it.a.accept(jobs("a", 1))
-        it.b.accept(jobs("b", 1, 2))
-        it.a.accept(jobs("a", 2))
-        it.a.stop()
-        assert await it.scheduler.dispatcher.drain("a", 0) == 1
-        it.scheduler.dispatcher.detach("a")
-        await eventually(lambda: set(it.running) == {("b", 1), ("b", 2)}, every_s=0)
-        assert it.settled == [("a", 2, "pending"), ("a", 1, "pending")]
+    async with scheduling() as setup:
+        setup.a.accept(jobs("a", 1))
+        setup.b.accept(jobs("b", 1, 2))
+        setup.a.accept(jobs("a", 2))
+        setup.a.stop()
+        assert await setup.scheduler.dispatcher.drain("a", 0) == 1
+        setup.scheduler.dispatcher.detach("a")
+        await eventually(lambda: set(setup.running) == {("b", 1), ("b", 2)}, every_s=0)
+        assert setup.settled == [("a", 2, "pending"), ("a", 1, "pending")]
 
 
 async def test_stopping_database_gets_no_claim_capacity():
-    async with scheduling() as it:
-        it.a.stop()
-        assert [intake.capacity("shop").jobs for intake in (it.a, it.b)] == [0, 2]
+    async with scheduling() as setup:
+        setup.a.stop()
+        assert [intake.capacity("shop").jobs for intake in (setup.a, setup.b)] == [0, 2]
 
 
 async def test_saved_outages_are_restored_even_if_one_belongs_to_a_removed_destination():
-    async with scheduling() as it:
-        it.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
-        it.scheduler.apply_holds([StoredHold(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
-        assert it.scheduler.blocked_destinations("a", retry=False) == ["shop"]
+    async with scheduling() as setup:
+        setup.scheduler.restore([(name, FlowState("half_open")) for name in ("removed", "shop")])
+        setup.scheduler.apply_holds([StoredHold(name, 3_600.0, 0.0) for name in ("removed", "shop")], 0.0)
+        assert setup.scheduler.blocked_destinations("a", retry=False) == ["shop"]
 
 
 def test_breaker_probes_alternate_between_the_newest_and_oldest_job_of_each_database():

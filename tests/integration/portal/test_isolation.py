@@ -43,12 +43,12 @@ async def owned_by(scope, connection, receiver) -> Owned:
 
 
 @pytest.fixture
-async def own(acme, connection, receiver):
+async def acme_data(acme, connection, receiver):
     return await owned_by(acme, connection, receiver)
 
 
 @pytest.fixture
-async def foreign(globex, connection, receiver):
+async def globex_data(globex, connection, receiver):
     return await owned_by(globex, connection, receiver)
 
 
@@ -74,32 +74,36 @@ async def test_owning_tenant_can_use_every_route(portal, acme, customer, connect
 
 @pytest.mark.parametrize("hidden_for", ["globex", "acme"], ids=["copied from its page", "as if the key had leaked"])
 async def test_every_route_returns_404_for_another_tenants_endpoint_or_event(
-    portal, customer, own, foreign, connection, receiver, hidden_for
+    portal, customer, acme_data, globex_data, connection, receiver, hidden_for
 ):
     before = await everything(connection)
-    missing = dataclasses.replace(own, endpoint="ep." + "0" * 20, job_id=10**9)
+    missing = dataclasses.replace(acme_data, endpoint="ep." + "0" * 20, job_id=10**9)
     for page in portal.portal.pages:
         if "{" in page.path:
-            response = await foreign.ask(customer, page, hidden_for=hidden_for)
+            response = await globex_data.ask(customer, page, hidden_for=hidden_for)
             assert (response.status_code, response.text) == (404, (await missing.ask(customer, page)).text), page
     assert await everything(connection) == before
     assert receiver.arrivals == []
 
 
-async def test_query_parameters_cannot_reveal_another_tenants_data(portal, customer, own, foreign):
-    queries = [{"tenant": "globex"}, {"endpoint": foreign.endpoint}, {"after": KEYS.encrypt_text("acme", str(10**9))}]
+async def test_query_parameters_cannot_reveal_another_tenants_data(portal, customer, acme_data, globex_data):
+    queries = [
+        {"tenant": "globex"},
+        {"endpoint": globex_data.endpoint},
+        {"after": KEYS.encrypt_text("acme", str(10**9))},
+    ]
     for page in portal.portal.pages:
         for query in queries if page.method == "GET" else ():
-            response = await own.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))
+            response = await acme_data.ask(customer, page._replace(path=f"{page.path}?{urlencode(query)}"))
             assert response.status_code == 200, page
             assert "of-globex" not in response.text, page
 
 
-async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, acme, own, connection, receiver):
-    reader, secret = await portal.enter(read_only=True), (await show_secret(acme, own.endpoint)).secret
+async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, acme, acme_data, connection, receiver):
+    reader, secret = await portal.enter(read_only=True), (await show_secret(acme, acme_data.endpoint)).secret
     before, readable = await everything(connection), set()
     for page in portal.portal.pages:
-        response = await own.ask(reader, page)
+        response = await acme_data.ask(reader, page)
         if response.status_code != 403:
             readable.add((page.method, page.path, response.status_code))
         assert [
@@ -111,25 +115,25 @@ async def test_read_only_session_cannot_modify_anything_or_see_secrets(portal, a
     assert receiver.arrivals == []
 
 
-async def test_every_page_returns_403_without_a_session(portal, customer, own, connection):
+async def test_every_page_returns_403_without_a_session(portal, customer, acme_data, connection):
     before = await everything(connection)
     for page in portal.portal.pages:
-        response = await own.ask(dataclasses.replace(customer, token=""), page)
+        response = await acme_data.ask(dataclasses.replace(customer, token=""), page)
         assert (response.status_code, "of-acme" in response.text) == (403, False), page
     assert await everything(connection) == before
 
 
 async def test_every_form_rejects_a_cross_site_origin_or_an_invalid_csrf_token(
-    portal, customer, own, connection, receiver
+    portal, customer, acme_data, connection, receiver
 ):
     before, other = await everything(connection), await portal.enter()
     for page in portal.portal.pages:
         if page.method == "POST":
             responses = [
-                await own.ask(customer, page, Origin="https://other.example", Sec_Fetch_Site="cross-site"),
-                await own.ask(customer, page, Origin="null"),
-                await own.ask(dataclasses.replace(customer, form_token=""), page),
-                await own.ask(dataclasses.replace(customer, form_token=other.form_token), page),
+                await acme_data.ask(customer, page, Origin="https://other.example", Sec_Fetch_Site="cross-site"),
+                await acme_data.ask(customer, page, Origin="null"),
+                await acme_data.ask(dataclasses.replace(customer, form_token=""), page),
+                await acme_data.ask(dataclasses.replace(customer, form_token=other.form_token), page),
             ]
             assert {each.status_code for each in responses} == {403}, page
     assert await everything(connection) == before

@@ -66,7 +66,7 @@ def _other_cluster() -> Iterator[Postgres]:
 
 
 @pytest.fixture
-def elsewhere(_other_cluster: Postgres) -> Postgres:
+def other_cluster(_other_cluster: Postgres) -> Postgres:
     """A separate cluster without the relay's roles."""
     with psycopg.connect(_other_cluster.dsn(), autocommit=True) as connection:
         for (name,) in connection.execute(

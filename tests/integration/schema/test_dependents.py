@@ -6,7 +6,7 @@ import pytest
 from psycopg import errors
 
 from relay.database.connection.pool import Database
-from relay.database.schema import upgrade as steps
+from relay.database.schema import upgrade as upgrade_module
 from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
@@ -39,7 +39,7 @@ async def differences(dsn):
 
 
 @pytest.fixture
-async def announcing(new_database):
+async def dependent_function(new_database):
     """A database at schema 41 with a user function, `announce`, that calls `outbox.enqueue_ordered`.
 
     Two later migrations replace `outbox.enqueue_ordered`.
@@ -79,7 +79,7 @@ async def test_migrations_drop_no_documented_object_except_the_known_replaced_fu
                 await connection.execute(statement)
             after = set(await rows(connection, DOCUMENTED, list(CALLS), list(TABLES)))
             dropped += [(migration.name, name) for name, _ in before - after]
-    assert dropped == list(steps.REPLACED_FUNCTIONS.items())
+    assert dropped == list(upgrade_module.REPLACED_FUNCTIONS.items())
 
 
 async def test_dependent_object_tests_cover_every_function_that_the_docs_call(connection):
@@ -89,9 +89,9 @@ async def test_dependent_object_tests_cover_every_function_that_the_docs_call(co
 
 
 @each_migration_method
-async def test_dependent_function_requires_execute_on_the_current_enqueue_ordered(announcing, upgrade):
-    await upgrade(announcing)
-    async with connected(announcing) as connection:
+async def test_dependent_function_requires_execute_on_the_current_enqueue_ordered(dependent_function, upgrade):
+    await upgrade(dependent_function)
+    async with connected(dependent_function) as connection:
         await connection.execute("GRANT USAGE ON SCHEMA outbox TO pg_monitor")
         await connection.execute("GRANT SELECT, INSERT ON outbox.job TO pg_monitor; SET ROLE pg_monitor")
         with pytest.raises(errors.InsufficientPrivilege, match=r"function enqueue_ordered\b"):
@@ -114,10 +114,12 @@ async def test_non_superuser_owner_can_migrate_despite_another_users_dependent_o
         assert not await value(connection, "SELECT pg_has_role(%s, %s, 'MEMBER')", f"owner_of_{name}", USER)
 
 
-async def test_dependent_function_works_after_a_restore_without_privileges(announcing, postgres, tmp_path):
-    await migrate(announcing)
-    run_pg_program(postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", announcing)
-    restored = postgres.create_database(f"{announcing.rpartition('/')[2]}_restored")
+async def test_dependent_function_works_after_a_restore_without_privileges(dependent_function, postgres, tmp_path):
+    await migrate(dependent_function)
+    run_pg_program(
+        postgres, "pg_dump", "--format=custom", "--no-privileges", f"--file={tmp_path / 'dump'}", dependent_function
+    )
+    restored = postgres.create_database(f"{dependent_function.rpartition('/')[2]}_restored")
     restore(postgres, tmp_path / "dump", restored)
     await migrate(restored)
     async with connected(restored) as connection:

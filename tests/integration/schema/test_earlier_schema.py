@@ -25,22 +25,22 @@ SELECT outbox.change_endpoint('acme', name, headers => '{"X-A": "b"}', filter =>
 
 
 @pytest.fixture
-async def at_50(new_database: str) -> str:
+async def schema_50_dsn(new_database: str) -> str:
     await migrate(new_database, load_migrations()[:50])
     return new_database
 
 
 @pytest.mark.parametrize("by", ["command", "script"])
-async def test_upgrade_keeps_an_unvalidated_endpoint_filter_queued_for_validation(at_50: str, by: str) -> None:
-    with psycopg.connect(at_50, autocommit=True) as connection:
+async def test_upgrade_keeps_an_unvalidated_endpoint_filter_queued_for_validation(schema_50_dsn: str, by: str) -> None:
+    with psycopg.connect(schema_50_dsn, autocommit=True) as connection:
         connection.execute(ENDPOINT)
-        await migrate(at_50) if by == "command" else connection.execute(build_script(50).encode())
+        await migrate(schema_50_dsn) if by == "command" else connection.execute(build_script(50).encode())
         [(unsealed,)] = connection.execute("SELECT unsealed FROM outbox.endpoint")
     assert unsealed.keys() == {"headers", "filter"}
 
 
-async def test_upgrade_reports_each_table_whose_changes_now_go_to_capture_fault(at_50: str) -> None:
-    with psycopg.connect(at_50, autocommit=True) as connection:
+async def test_upgrade_reports_each_table_whose_changes_now_go_to_capture_fault(schema_50_dsn: str) -> None:
+    with psycopg.connect(schema_50_dsn, autocommit=True) as connection:
         for table in ("orders", "sound", "parted"):
             connection.execute(f"CREATE TABLE {table} (id int PRIMARY KEY); SELECT outbox.capture('{table}')")
         connection.execute("""
@@ -48,7 +48,7 @@ async def test_upgrade_reports_each_table_whose_changes_now_go_to_capture_fault(
             ALTER TABLE parted RENAME TO early; CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id);
             ALTER TABLE parted ATTACH PARTITION early DEFAULT""")
         messages: list[str] = []
-        await migrate(at_50, report=messages.append)
+        await migrate(schema_50_dsn, report=messages.append)
         connection.execute("INSERT INTO retired VALUES (1); INSERT INTO sound VALUES (1); INSERT INTO early VALUES (1)")
         held = connection.execute("SELECT topic FROM outbox.job WHERE destination = 'capture-fault'").fetchall()
     [message] = [each for each in messages if "capture-fault" in each]
@@ -72,8 +72,8 @@ async def test_schema_only_dump_of_an_earlier_version_can_be_upgraded(
         assert ((await compare_schema_version(new_database)).status, await diff_schema(database)) == ("same", [])
 
 
-async def test_earlier_schema_without_migration_records_is_rejected_if_it_was_altered(at_50: str) -> None:
-    with psycopg.connect(at_50, autocommit=True) as connection:
+async def test_earlier_schema_without_migration_records_is_rejected_if_it_was_altered(schema_50_dsn: str) -> None:
+    with psycopg.connect(schema_50_dsn, autocommit=True) as connection:
         connection.execute("TRUNCATE outbox.migration; DROP INDEX outbox.job_died")
     with pytest.raises(SchemaError, match="has no rows"):
-        await migrate(at_50)
+        await migrate(schema_50_dsn)

@@ -90,8 +90,10 @@ async def test_new_objects_belong_to_the_schema_owner_and_get_the_owners_default
 
 
 @pytest.mark.parametrize("tool", ["command", "script"])
-async def test_login_running_migrate_creates_the_roles_if_the_schema_owner_lacks_createrole(elsewhere, tool) -> None:
-    dsn = elsewhere.create_database("app")
+async def test_login_running_migrate_creates_the_roles_if_the_schema_owner_lacks_createrole(
+    other_cluster, tool
+) -> None:
+    dsn = other_cluster.create_database("app")
     async with connected(dsn) as admin:
         await admin.execute("CREATE ROLE owner; CREATE SCHEMA outbox AUTHORIZATION owner")
         await (migrate(dsn) if tool == "command" else admin.execute(build_script().encode()))

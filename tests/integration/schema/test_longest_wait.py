@@ -16,7 +16,7 @@ VALUES (%s, '1', now(), now() - %s * interval '1 s', '{shop,mail}', %s)
 
 
 @pytest.fixture
-async def replica(connection: Connection, _beats: None) -> None:
+async def replica(connection: Connection, _replica_heartbeats: None) -> None:
     """Registers a relay process that delivers to the destinations `shop` and `mail`."""
     await connection.execute(REPLICA, ("one", 0, Jsonb({"mail": {"error": {"detail": "503"}}})))
 

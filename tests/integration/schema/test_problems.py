@@ -95,7 +95,7 @@ UP_TO_DATE = SchemaComparison("same", "the schema is right", usable=True)
 
 
 @pytest.fixture(scope="module")
-async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
+async def migrated_connection(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
     """A connection to a migrated database. The tests roll back their changes."""
     async with await AsyncConnection.connect(postgres.create_database("obstacles", template=template)) as connection:
         yield connection
@@ -113,40 +113,42 @@ async def found(connection: Connection, change: str) -> list[Problem]:
 
 
 @pytest.mark.parametrize(("change", "expected"), FATAL, ids=[change[:60] for change, _ in FATAL])
-async def test_fatal_problem_is_listed_first(one: Connection, change: str, expected: str) -> None:
-    first, *_ = await found(one, change)
+async def test_fatal_problem_is_listed_first(migrated_connection: Connection, change: str, expected: str) -> None:
+    first, *_ = await found(migrated_connection, change)
     assert expected in first.message
     assert first.is_fatal
 
 
 @pytest.mark.parametrize(("change", "expected"), NON_FATAL, ids=[change[:60] for change, _ in NON_FATAL])
-async def test_problem_that_affects_only_producers_is_not_fatal(one: Connection, change: str, expected: str) -> None:
-    problems = await found(one, change)
+async def test_problem_that_affects_only_producers_is_not_fatal(
+    migrated_connection: Connection, change: str, expected: str
+) -> None:
+    problems = await found(migrated_connection, change)
     assert any(expected in each.message for each in problems)
     assert not any(each.is_fatal for each in problems)
 
 
 @pytest.mark.parametrize("change", DROPS_JOBS)
 async def test_change_that_can_lose_jobs_is_an_error_that_the_suggested_statement_fixes(
-    one: Connection, change: str
+    migrated_connection: Connection, change: str
 ) -> None:
-    [problem] = await found(one, change)
+    [problem] = await found(migrated_connection, change)
     assert (problem.is_error, problem.is_fatal) == (True, False)
     remedy = problem.message.partition(": ")[2].partition(";")[0]
     assert "DROP INDEX outbox" not in remedy, "it would lock out the producers"
     # Remove CONCURRENTLY, because DROP INDEX CONCURRENTLY cannot run inside the test's transaction.
-    assert await found(one, f"{change}; {remedy.replace(' CONCURRENTLY', '')}") == []
+    assert await found(migrated_connection, f"{change}; {remedy.replace(' CONCURRENTLY', '')}") == []
 
 
 @pytest.mark.parametrize("change", HARMLESS)
-async def test_harmless_schema_change_is_not_reported(one: Connection, change: str) -> None:
-    assert await found(one, change) == []
+async def test_harmless_schema_change_is_not_reported(migrated_connection: Connection, change: str) -> None:
+    assert await found(migrated_connection, change) == []
 
 
-async def test_row_level_security_is_only_a_warning_for_the_table_owner(one: Connection) -> None:
-    await one.execute(RLS.encode())
-    policies, timers = await catalog_problems(Transaction(PipelineExecutor(one)))
-    await one.rollback()
+async def test_row_level_security_is_only_a_warning_for_the_table_owner(migrated_connection: Connection) -> None:
+    await migrated_connection.execute(RLS.encode())
+    policies, timers = await catalog_problems(Transaction(PipelineExecutor(migrated_connection)))
+    await migrated_connection.rollback()
     assert {(each.is_fatal, each.is_error) for each in (policies, timers)} == {(False, False)}
 
 
@@ -236,11 +238,13 @@ async def test_check_reports_a_missing_table_and_suggests_check_schema(copy: str
     assert "table sample is missing" in schema.stdout
 
 
-async def test_suggested_drop_rule_statement_quotes_the_rule_name(one: Connection) -> None:
+async def test_suggested_drop_rule_statement_quotes_the_rule_name(migrated_connection: Connection) -> None:
     name = sql.Identifier("x; DROP TABLE outbox.job")
-    await one.execute(sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name))
-    [rule, *_] = await catalog_problems(Transaction(PipelineExecutor(one)))
-    await one.rollback()
+    await migrated_connection.execute(
+        sql.SQL("CREATE RULE {} AS ON DELETE TO outbox.job DO INSTEAD NOTHING").format(name)
+    )
+    [rule, *_] = await catalog_problems(Transaction(PipelineExecutor(migrated_connection)))
+    await migrated_connection.rollback()
     assert 'DROP RULE "x; DROP TABLE outbox.job" ON outbox.job' in rule.message
 
 

@@ -153,12 +153,12 @@ async def test_common_restore_options_preserve_captures_and_endpoints(
 
 
 async def test_earlier_schema_restored_to_a_server_without_the_roles_can_be_upgraded(
-    postgres: Postgres, elsewhere: Postgres, target: str, tmp_path: Path
+    postgres: Postgres, other_cluster: Postgres, target: str, tmp_path: Path
 ) -> None:
     await migrate(target, load_migrations()[:44])
     dump(postgres, target, tmp_path / "dump", "--no-privileges")
-    moved = elsewhere.create_database("moved")
-    restore(elsewhere, tmp_path / "dump", moved)
+    moved = other_cluster.create_database("moved")
+    restore(other_cluster, tmp_path / "dump", moved)
     assert relay(moved, "migrate").returncode == 0
     assert "none: schema outbox matches the migrations" in relay(moved, "check", "--schema").stdout
 
@@ -191,12 +191,12 @@ async def test_migrate_rejects_a_schema_only_restore_that_differs_from_the_migra
 
 @pytest.fixture
 async def without_roles(
-    postgres: Postgres, elsewhere: Postgres, source: str, tmp_path: Path, _numbers: Iterator[int]
+    postgres: Postgres, other_cluster: Postgres, source: str, tmp_path: Path, _numbers: Iterator[int]
 ) -> str:
     """The DSN of a database that was restored to a cluster without the roles."""
-    target = elsewhere.create_database(f"without_roles_{next(_numbers)}")
+    target = other_cluster.create_database(f"without_roles_{next(_numbers)}")
     dump(postgres, source, tmp_path / "dump")
-    said = restore(elsewhere, tmp_path / "dump", target, expected=1)
+    said = restore(other_cluster, tmp_path / "dump", target, expected=1)
     assert 'role "outbox_relay" does not exist' in said
     return target
 

@@ -70,7 +70,7 @@ HARMLESS = [
 
 
 @pytest.fixture(scope="module")
-async def one(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
+async def migrated_connection(postgres: Postgres, template: str) -> AsyncIterator[Connection]:
     """A connection to a migrated database. The tests roll back their changes."""
     async with await AsyncConnection.connect(postgres.create_database("drift", template=template)) as connection:
         yield connection
@@ -91,16 +91,20 @@ async def test_catalog_file_matches_the_schema_that_the_migrations_build(copy: s
 
 
 @pytest.mark.parametrize(("change", "expected"), CHANGES, ids=[change[:50] for change, _ in CHANGES])
-async def test_schema_diff_reports_each_changed_object(one: Connection, change: str, expected: str) -> None:
-    found = await differences_after(one, change)
+async def test_schema_diff_reports_each_changed_object(
+    migrated_connection: Connection, change: str, expected: str
+) -> None:
+    found = await differences_after(migrated_connection, change)
     assert any(expected in each for each in found), found
     # One change can cause two differences: a dropped function also loses its grant, and a dropped key its index.
     assert len(found) <= 2
 
 
 @pytest.mark.parametrize("change", HARMLESS)
-async def test_schema_diff_ignores_changes_that_operators_may_make(one: Connection, change: str) -> None:
-    assert await differences_after(one, change) == []
+async def test_schema_diff_ignores_changes_that_operators_may_make(
+    migrated_connection: Connection, change: str
+) -> None:
+    assert await differences_after(migrated_connection, change) == []
 
 
 async def test_relay_role_can_run_the_schema_diff(copy: str) -> None:

@@ -34,12 +34,12 @@ SELECT concat(o.name, ' ', a.privilege_type)
 
 
 @pytest.fixture
-async def mine(elsewhere: Postgres) -> str:
+async def owner_dsn(other_cluster: Postgres) -> str:
     """The DSN of an empty database, as its owner, on a server without the relay's roles."""
-    async with connected(elsewhere.create_database("app")) as admin:
+    async with connected(other_cluster.create_database("app")) as admin:
         await admin.execute("DROP ROLE IF EXISTS outbox_endpoints; CREATE ROLE owner LOGIN")
         await admin.execute("ALTER DATABASE app OWNER TO owner")
-    return make_conninfo(elsewhere.dsn("app"), user="owner")
+    return make_conninfo(other_cluster.dsn("app"), user="owner")
 
 
 async def run(dsn: str, statements: str) -> None:
@@ -52,15 +52,17 @@ async def read(dsn: str, query: str) -> list:
         return await column(connection, query)
 
 
-async def test_captures_and_endpoints_deliver_in_single_login_mode(mine, sandbox, tmp_path, receiver) -> None:
-    installation = Installation(sandbox, tmp_path, mine)
+async def test_captures_and_endpoints_deliver_in_single_login_mode(owner_dsn, sandbox, tmp_path, receiver) -> None:
+    installation = Installation(sandbox, tmp_path, owner_dsn)
     topics = {f"orders.{each}": {} for each in ("created", "updated", "deleted")}
     await enable(installation, {"topics": topics}, {"search": {"url": receiver.url("/search"), "topics": ["*"]}})
-    await run(mine, "CREATE TABLE orders (id int PRIMARY KEY, account text); INSERT INTO orders VALUES (1, 'acme')")
-    await run(mine, f"SELECT outbox.add_endpoint('acme', '{receiver.url('/acme')}')")
+    await run(
+        owner_dsn, "CREATE TABLE orders (id int PRIMARY KEY, account text); INSERT INTO orders VALUES (1, 'acme')"
+    )
+    await run(owner_dsn, f"SELECT outbox.add_endpoint('acme', '{receiver.url('/acme')}')")
     for line in ("capture add orders --column id --tenant account", "capture snapshot orders"):
         assert (await installation.command(*line.split())).code == 0
-    await run(mine, "DELETE FROM orders")
+    await run(owner_dsn, "DELETE FROM orders")
     await installation.start()
     arrivals = await receiver.wait_for(4)
     checked = await installation.command("check", "--schema", "--json")
@@ -70,8 +72,8 @@ async def test_captures_and_endpoints_deliver_in_single_login_mode(mine, sandbox
     assert checked.code == 0
 
 
-async def test_check_has_no_warning_for_a_single_login_with_the_applications_url(mine, sandbox, tmp_path) -> None:
-    url = "postgres://{user}@{host}:{port}/{dbname}?pool=5&encoding=unicode".format_map(conninfo_to_dict(mine))
+async def test_check_has_no_warning_for_a_single_login_with_the_applications_url(owner_dsn, sandbox, tmp_path) -> None:
+    url = "postgres://{user}@{host}:{port}/{dbname}?pool=5&encoding=unicode".format_map(conninfo_to_dict(owner_dsn))
     installation = Installation(sandbox, tmp_path, url)
     installation.base_settings = {}
     # Unlike a default server, the test server allows prepared transactions, which causes a warning about NOTIFY.
@@ -87,32 +89,32 @@ async def test_check_has_no_warning_for_a_single_login_with_the_applications_url
     assert "single login without roles, so the application can change any job" in privileges
 
 
-async def test_single_login_mode_grants_public_the_same_privileges_as_a_normal_install(mine, copy) -> None:
-    assert "has one login and no roles" in relay(mine, "migrate").stdout
-    for dsn in (mine, copy):
+async def test_single_login_mode_grants_public_the_same_privileges_as_a_normal_install(owner_dsn, copy) -> None:
+    assert "has one login and no roles" in relay(owner_dsn, "migrate").stdout
+    for dsn in (owner_dsn, copy):
         await run(dsn, CAPTURE)
-    assert await read(mine, TO_PUBLIC) == await read(copy, TO_PUBLIC)
+    assert await read(owner_dsn, TO_PUBLIC) == await read(copy, TO_PUBLIC)
 
 
-async def test_outbox_roles_created_after_a_single_login_install_get_no_grants(mine, elsewhere) -> None:
-    await migrate(mine, load_migrations()[:42])
-    await run(elsewhere.dsn(), f"{ROLES}; CREATE ROLE outbox_endpoints")
-    await migrate(mine, endpoints=True)
-    await run(mine, CAPTURE)
-    assert relay(mine, "migrate").stdout == "nothing to do\n"
-    assert await read(mine, GRANTEES) == []
+async def test_outbox_roles_created_after_a_single_login_install_get_no_grants(owner_dsn, other_cluster) -> None:
+    await migrate(owner_dsn, load_migrations()[:42])
+    await run(other_cluster.dsn(), f"{ROLES}; CREATE ROLE outbox_endpoints")
+    await migrate(owner_dsn, endpoints=True)
+    await run(owner_dsn, CAPTURE)
+    assert relay(owner_dsn, "migrate").stdout == "nothing to do\n"
+    assert await read(owner_dsn, GRANTEES) == []
 
 
-async def test_no_roles_flag_grants_nothing_even_if_the_roles_exist(mine, elsewhere) -> None:
-    await run(elsewhere.dsn(), ROLES)
-    assert relay(mine, "migrate", "--no-roles").returncode == 0
-    assert await read(mine, GRANTEES) == []
+async def test_no_roles_flag_grants_nothing_even_if_the_roles_exist(owner_dsn, other_cluster) -> None:
+    await run(other_cluster.dsn(), ROLES)
+    assert relay(owner_dsn, "migrate", "--no-roles").returncode == 0
+    assert await read(owner_dsn, GRANTEES) == []
 
 
-async def test_migrate_warns_a_user_without_createrole_that_it_uses_existing_roles(mine, elsewhere) -> None:
-    await run(elsewhere.dsn(), ROLES)
-    assert "if they belong to someone else" in relay(mine, "migrate").stdout
-    assert relay(mine, "migrate").stdout == "nothing to do\n"
+async def test_migrate_warns_a_user_without_createrole_that_it_uses_existing_roles(owner_dsn, other_cluster) -> None:
+    await run(other_cluster.dsn(), ROLES)
+    assert "if they belong to someone else" in relay(owner_dsn, "migrate").stdout
+    assert relay(owner_dsn, "migrate").stdout == "nothing to do\n"
 
 
 def test_no_roles_flag_is_rejected_for_an_outbox_that_already_uses_roles(copy) -> None:
@@ -120,64 +122,64 @@ def test_no_roles_flag_is_rejected_for_an_outbox_that_already_uses_roles(copy) -
     assert (refused.returncode, "omit --no-roles" in refused.stderr) == (4, True)
 
 
-async def test_roles_flag_converts_a_single_login_install_to_a_normal_install(mine, elsewhere) -> None:
-    await migrate(mine)
-    await run(mine, CAPTURE)
-    refused = relay(mine, "migrate", "--roles")
+async def test_roles_flag_converts_a_single_login_install_to_a_normal_install(owner_dsn, other_cluster) -> None:
+    await migrate(owner_dsn)
+    await run(owner_dsn, CAPTURE)
+    refused = relay(owner_dsn, "migrate", "--roles")
     assert (refused.returncode, refused.stdout) == (3, "")
-    await run(elsewhere.dsn(), refused.stderr.partition("run ")[2].partition(" as a user")[0])
-    assert relay(mine, "migrate", "--roles").returncode == 0
+    await run(other_cluster.dsn(), refused.stderr.partition("run ")[2].partition(" as a user")[0])
+    assert relay(owner_dsn, "migrate", "--roles").returncode == 0
 
-    ordinary = make_conninfo(elsewhere.create_database("ordinary"), user="owner")
-    await run(elsewhere.dsn(), "ALTER DATABASE ordinary OWNER TO owner")
+    ordinary = make_conninfo(other_cluster.create_database("ordinary"), user="owner")
+    await run(other_cluster.dsn(), "ALTER DATABASE ordinary OWNER TO owner")
     await migrate(ordinary)
     await run(ordinary, CAPTURE)
-    async with connected(mine) as one, connected(ordinary) as other:
+    async with connected(owner_dsn) as one, connected(ordinary) as other:
         assert await catalog(one) == await catalog(other)
-    assert "none: schema outbox matches the migrations" in relay(mine, "check", "--schema").stdout
+    assert "none: schema outbox matches the migrations" in relay(owner_dsn, "check", "--schema").stdout
 
 
-async def test_roles_flag_creates_the_roles_if_the_user_has_the_privilege(mine, elsewhere) -> None:
-    await migrate(mine)
-    await migrate(elsewhere.dsn("app"), roles=True, endpoints=True)
-    assert await read(mine, GRANTEES) == ["outbox_endpoints", "outbox_producer", "outbox_reader", "outbox_relay"]
+async def test_roles_flag_creates_the_roles_if_the_user_has_the_privilege(owner_dsn, other_cluster) -> None:
+    await migrate(owner_dsn)
+    await migrate(other_cluster.dsn("app"), roles=True, endpoints=True)
+    assert await read(owner_dsn, GRANTEES) == ["outbox_endpoints", "outbox_producer", "outbox_reader", "outbox_relay"]
 
 
-async def test_migrate_sql_with_no_roles_generates_a_single_login_install_script(mine) -> None:
-    assert psql(mine, relay("", "migrate", "--sql", "--no-roles").stdout).returncode == 0
-    assert relay(mine, "migrate").stdout == "nothing to do\n"
-    assert "none: schema outbox matches the migrations" in relay(mine, "check", "--schema").stdout
+async def test_migrate_sql_with_no_roles_generates_a_single_login_install_script(owner_dsn) -> None:
+    assert psql(owner_dsn, relay("", "migrate", "--sql", "--no-roles").stdout).returncode == 0
+    assert relay(owner_dsn, "migrate").stdout == "nothing to do\n"
+    assert "none: schema outbox matches the migrations" in relay(owner_dsn, "check", "--schema").stdout
 
 
 async def test_upgrade_script_fails_if_its_no_roles_flag_does_not_match_the_install(
-    mine, elsewhere, new_database
+    owner_dsn, other_cluster, new_database
 ) -> None:
-    for dsn in (mine, new_database):
+    for dsn in (owner_dsn, new_database):
         await migrate(dsn, load_migrations()[:47])
-    await run(elsewhere.dsn(), ROLES)
-    assert "write the script with --no-roles" in psql(mine, build_script(47)).stderr
+    await run(other_cluster.dsn(), ROLES)
+    assert "write the script with --no-roles" in psql(owner_dsn, build_script(47)).stderr
     assert "write the script without --no-roles" in psql(new_database, build_script(47, one_login=True)).stderr
-    assert psql(mine, build_script(47, one_login=True)).returncode == 0
-    assert await read(mine, GRANTEES) == []
+    assert psql(owner_dsn, build_script(47, one_login=True)).returncode == 0
+    assert await read(owner_dsn, GRANTEES) == []
 
 
 async def test_dump_of_a_normal_install_can_be_restored_as_a_single_login_install(
-    mine, elsewhere, postgres, copy, tmp_path
+    owner_dsn, other_cluster, postgres, copy, tmp_path
 ) -> None:
     await run(copy, f"{CAPTURE}; INSERT INTO orders VALUES (1)")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", copy)
-    restore(elsewhere, tmp_path / "dump", mine, "--no-owner", "--no-privileges")
-    assert relay(mine, "migrate").returncode == 0
-    assert await read(mine, TO_PUBLIC) == await read(copy, TO_PUBLIC)
-    async with connected(mine) as connection:
+    restore(other_cluster, tmp_path / "dump", owner_dsn, "--no-owner", "--no-privileges")
+    assert relay(owner_dsn, "migrate").returncode == 0
+    assert await read(owner_dsn, TO_PUBLIC) == await read(copy, TO_PUBLIC)
+    async with connected(owner_dsn) as connection:
         await connection.execute("INSERT INTO orders VALUES (2)")
         assert await value(connection, "SELECT count(*) FROM outbox.job") == 2
 
 
-async def test_check_tells_another_login_to_connect_as_the_owner_in_single_login_mode(mine, elsewhere) -> None:
-    await migrate(mine)
-    await run(elsewhere.dsn(), "DROP ROLE IF EXISTS visitor; CREATE ROLE visitor LOGIN")
+async def test_check_tells_another_login_to_connect_as_the_owner_in_single_login_mode(owner_dsn, other_cluster) -> None:
+    await migrate(owner_dsn)
+    await run(other_cluster.dsn(), "DROP ROLE IF EXISTS visitor; CREATE ROLE visitor LOGIN")
     assert (
         "this outbox uses a single database user: connect as its owner"
-        in relay(make_conninfo(mine, user="visitor"), "check").stdout
+        in relay(make_conninfo(owner_dsn, user="visitor"), "check").stdout
     )

@@ -31,7 +31,7 @@ def script(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.fixture(scope="module")
-def everything() -> str:
+def install_script() -> str:
     """The script for a first installation, which contains all migrations."""
     return script().stdout
 
@@ -44,19 +44,19 @@ async def assert_as_migrated(dsn: str, copy: str) -> None:
         assert await catalog(scripted) == await catalog(fresh)
 
 
-async def test_psql_can_apply_the_migration_script(new_database: str, copy: str, everything: str) -> None:
-    done = psql(new_database, everything)
+async def test_psql_can_apply_the_migration_script(new_database: str, copy: str, install_script: str) -> None:
+    done = psql(new_database, install_script)
     assert (done.returncode, done.stderr) == (0, "")
     await assert_as_migrated(new_database, copy)
 
 
-async def test_install_script_works_outside_a_transaction(new_database: str, copy: str, everything: str) -> None:
-    assert psql(new_database, f"COMMIT;\n{everything}").returncode == 0
+async def test_install_script_works_outside_a_transaction(new_database: str, copy: str, install_script: str) -> None:
+    assert psql(new_database, f"COMMIT;\n{install_script}").returncode == 0
     await assert_as_migrated(new_database, copy)
 
 
 async def test_migration_script_works_with_standard_conforming_strings_off(
-    new_database: str, copy: str, everything: str
+    new_database: str, copy: str, install_script: str
 ) -> None:
     async with connected(new_database) as connection:
         if connection.info.server_version >= ONLY_STANDARD_STRINGS:
@@ -64,7 +64,7 @@ async def test_migration_script_works_with_standard_conforming_strings_off(
         name = new_database.rpartition("/")[2]
         await connection.execute(f"ALTER DATABASE {name} SET standard_conforming_strings = off".encode())
         await connection.execute(f"ALTER DATABASE {name} SET escape_string_warning = off".encode())
-    done = psql(new_database, everything)
+    done = psql(new_database, install_script)
     assert (done.returncode, done.stderr) == (0, "")
     async with connected(new_database) as connection:
         await connection.execute(f"ALTER DATABASE {name} RESET ALL".encode())
@@ -72,11 +72,11 @@ async def test_migration_script_works_with_standard_conforming_strings_off(
 
 
 async def test_alembic_can_apply_the_script_and_autogenerate_ignores_the_outbox_schema(
-    new_database: str, copy: str, everything: str, tmp_path: Path
+    new_database: str, copy: str, install_script: str, tmp_path: Path
 ) -> None:
     parts = conninfo_to_dict(new_database)
     engine = create_engine(f"postgresql+psycopg://postgres@{parts['host']}:{parts['port']}/{parts['dbname']}")
-    (tmp_path / "outbox.sql").write_text(everything)
+    (tmp_path / "outbox.sql").write_text(install_script)
     with engine.begin() as connection:
         revision: dict[str, Any] = {"__file__": str(tmp_path / "revision.py")}
         exec(snippet("schema/README.md", "alembic"), revision)  # noqa: S102
@@ -90,10 +90,10 @@ async def test_alembic_can_apply_the_script_and_autogenerate_ignores_the_outbox_
 
 
 async def test_applying_the_script_twice_fails_and_changes_nothing(
-    new_database: str, copy: str, everything: str
+    new_database: str, copy: str, install_script: str
 ) -> None:
-    assert psql(new_database, everything).returncode == 0
-    again = psql(new_database, everything)
+    assert psql(new_database, install_script).returncode == 0
+    again = psql(new_database, install_script)
     assert again.returncode != 0
     assert "mark the script as applied in your tool" in again.stderr
     await assert_as_migrated(new_database, copy)
@@ -113,8 +113,8 @@ async def test_upgrade_script_works_when_the_migration_table_is_empty(new_databa
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
 
 
-def test_negative_value_for_the_after_option_generates_all_migrations(everything: str) -> None:
-    assert script("--after", "-1").stdout == everything
+def test_negative_value_for_the_after_option_generates_all_migrations(install_script: str) -> None:
+    assert script("--after", "-1").stdout == install_script
 
 
 async def test_after_option_generates_a_script_that_completes_a_partial_install(new_database: str, copy: str) -> None:
@@ -123,19 +123,19 @@ async def test_after_option_generates_a_script_that_completes_a_partial_install(
     await assert_as_migrated(new_database, copy)
 
 
-async def test_failed_script_is_rolled_back_completely(new_database: str, everything: str) -> None:
-    assert psql(new_database, everything + "SELECT 1 / 0;").returncode != 0
+async def test_failed_script_is_rolled_back_completely(new_database: str, install_script: str) -> None:
+    assert psql(new_database, install_script + "SELECT 1 / 0;").returncode != 0
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regnamespace('outbox') IS NULL")
 
 
 async def test_database_owner_can_apply_the_script_without_being_a_superuser(
-    new_database: str, everything: str
+    new_database: str, install_script: str
 ) -> None:
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute("CREATE ROLE scripted LOGIN")
         connection.execute(f"ALTER DATABASE {conninfo_to_dict(new_database)['dbname']} OWNER TO scripted".encode())
-    done = psql(new_database.replace("postgres@", "scripted@"), everything)
+    done = psql(new_database.replace("postgres@", "scripted@"), install_script)
     assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -152,13 +152,13 @@ def test_after_option_set_to_the_latest_migration_exits_4_without_printing_a_scr
     assert done.stderr == f"relay: no migration after {len(NAMES)}: the latest in this version is {NAMES[-1]}\n"
 
 
-def test_script_contains_no_flyway_or_sqlalchemy_placeholders(everything: str) -> None:
-    assert "${" not in everything
-    assert not text(everything).compile().params
+def test_script_contains_no_flyway_or_sqlalchemy_placeholders(install_script: str) -> None:
+    assert "${" not in install_script
+    assert not text(install_script).compile().params
 
 
-def test_script_contains_no_jdbc_parameter_markers_or_escape_sequences(everything: str) -> None:
-    unquoted = re.sub(r"""--.*|'[^']*'|"[^"]*"|(\$\w*\$)(?s:.*?)\1""", "", everything)
+def test_script_contains_no_jdbc_parameter_markers_or_escape_sequences(install_script: str) -> None:
+    unquoted = re.sub(r"""--.*|'[^']*'|"[^"]*"|(\$\w*\$)(?s:.*?)\1""", "", install_script)
     assert "CREATE TABLE" in unquoted
     assert re.findall(".*[?{].*", unquoted) == []
-    assert "${" not in everything  # Flyway and Liquibase would treat this as a placeholder.
+    assert "${" not in install_script  # Flyway and Liquibase would treat this as a placeholder.

@@ -54,7 +54,7 @@ def make_timer_loop(database: Database, *, has_timers: bool = True) -> TimerLoop
 
 
 @pytest.fixture
-async def own(copy):
+async def owner_connection(copy):
     """A connection to the `copy` database as the schema owner."""
     async with connected(copy) as connection:
         yield connection
@@ -245,27 +245,29 @@ CREATE CONSTRAINT TRIGGER refuse AFTER INSERT ON outbox.job {}
 
 
 @pytest.mark.parametrize(("error", "when"), [("P0001", ""), ("P0001", "INITIALLY DEFERRED"), ("assert_failure", "")])
-async def test_timer_whose_job_is_rejected_is_marked_failed_until_rescheduled(own, copy, error, when):
-    await own.execute(REFUSE.format(error, when).encode())
+async def test_timer_whose_job_is_rejected_is_marked_failed_until_rescheduled(owner_connection, copy, error, when):
+    await owner_connection.execute(REFUSE.format(error, when).encode())
     for name in ("a", "bad", "c"):
-        await schedule(own, name, entity_key=name)
+        await schedule(owner_connection, name, entity_key=name)
 
     async with Database(copy, name="test") as database:
         assert await make_timer_loop(database).step() == math.inf
 
-    assert await column(own, PAYLOADS) == ["a", "c"]
-    assert await rows(own, "SELECT name, error FROM outbox.timer WHERE failed_at <= now()") == [("bad", "not today")]
-    assert await fire(own) == (0, 0)
-    assert await schedule(own, "bad", DAY, keep_time=True) > await value(own, "SELECT now()")
-    assert await rows(own, "SELECT failed_at, error FROM outbox.timer") == [(None, None)]
+    assert await column(owner_connection, PAYLOADS) == ["a", "c"]
+    assert await rows(owner_connection, "SELECT name, error FROM outbox.timer WHERE failed_at <= now()") == [
+        ("bad", "not today")
+    ]
+    assert await fire(owner_connection) == (0, 0)
+    assert await schedule(owner_connection, "bad", DAY, keep_time=True) > await value(owner_connection, "SELECT now()")
+    assert await rows(owner_connection, "SELECT failed_at, error FROM outbox.timer") == [(None, None)]
 
 
-async def test_disk_full_error_is_raised_instead_of_marking_the_timer_failed(own):
-    await own.execute(REFUSE.format("disk_full", "").encode())
-    await schedule(own, entity_key="bad")
+async def test_disk_full_error_is_raised_instead_of_marking_the_timer_failed(owner_connection):
+    await owner_connection.execute(REFUSE.format("disk_full", "").encode())
+    await schedule(owner_connection, entity_key="bad")
 
     with pytest.raises(errors.DiskFull):
-        await fire(own)
+        await fire(owner_connection)
 
 
 async def test_duplicate_job_id_error_is_raised_instead_of_marking_the_timer_failed(connection):
@@ -278,16 +280,16 @@ async def test_duplicate_job_id_error_is_raised_instead_of_marking_the_timer_fai
         await fire(connection)
 
 
-async def test_firing_skips_a_timer_whose_job_would_wait_on_a_unique_index_conflict(own, copy):
-    await own.execute("CREATE UNIQUE INDEX ON outbox.job (idempotency_key)")
-    await schedule(own, idempotency_key="held")
-    await schedule(own, "b")
+async def test_firing_skips_a_timer_whose_job_would_wait_on_a_unique_index_conflict(owner_connection, copy):
+    await owner_connection.execute("CREATE UNIQUE INDEX ON outbox.job (idempotency_key)")
+    await schedule(owner_connection, idempotency_key="held")
+    await schedule(owner_connection, "b")
 
     async with connected(copy) as producer, producer.transaction(force_rollback=True):
         await insert(producer, idempotency_key="held")
-        assert await fire(own) == (1, 0)
+        assert await fire(owner_connection) == (1, 0)
 
-    assert await fire(own) == (1, 0)
+    assert await fire(owner_connection) == (1, 0)
 
 
 @pytest.mark.parametrize("table", ["job", "destination", "routing_failure"])

@@ -16,22 +16,24 @@ def migrator(connection: Connection) -> MigrationConnection:
 
 
 @pytest.fixture
-async def stranger(several) -> AsyncIterator[Connection]:
+async def relay_connection(several) -> AsyncIterator[Connection]:
     """A connection as `outbox_relay` to a database that does not have the endpoint indexes."""
     async with await Connection.connect(several("own")["own"], autocommit=True) as connection:
         await connection.execute("SET SESSION AUTHORIZATION outbox_relay")
         yield connection
 
 
-async def test_error_says_which_role_to_migrate_as_if_the_user_cannot_become_the_owner(stranger: Connection) -> None:
+async def test_error_says_which_role_to_migrate_as_if_the_user_cannot_become_the_owner(
+    relay_connection: Connection,
+) -> None:
     with pytest.raises(DatabaseUnavailableError, match='run `relay migrate` as "postgres"'):
-        async with migrator(stranger).transaction(role="postgres"):
+        async with migrator(relay_connection).transaction(role="postgres"):
             pass
 
 
-async def test_only_the_table_owner_can_build_the_endpoint_indexes(stranger: Connection) -> None:
+async def test_only_the_table_owner_can_build_the_endpoint_indexes(relay_connection: Connection) -> None:
     with pytest.raises(SchemaError, match=r"only the owner of outbox\.job can build the indexes"):
-        await set_up_endpoints(migrator(stranger), lambda _: None, one_login=False)
+        await set_up_endpoints(migrator(relay_connection), lambda _: None, one_login=False)
 
 
 async def test_endpoint_setup_continues_with_a_hint_if_the_user_cannot_create_its_role(with_indexes: str) -> None:

@@ -11,7 +11,7 @@ from tests.support.web.seed import Seeded, seed
 
 
 @pytest.fixture
-async def seeded(connection: Connection, _beats: None) -> Seeded:
+async def seeded(connection: Connection, _replica_heartbeats: None) -> Seeded:
     """An outbox seeded with jobs and destinations in many failure states."""
     return await seed(connection)
 
@@ -24,7 +24,7 @@ async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
 
 
 @pytest.fixture
-async def anybody(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
+async def anonymous(dashboard: ServedDashboard) -> AsyncIterator[httpx.AsyncClient]:
     """A browser that has not logged in."""
     async with dashboard.browser() as browser:
         yield browser

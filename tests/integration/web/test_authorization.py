@@ -81,14 +81,14 @@ async def test_api_ignores_cookies_and_the_pages_ignore_tokens(
 
 @pytest.mark.parametrize("asked", [*PAGES, *FORMS], ids=name)
 async def test_pages_require_a_login_and_writes_require_the_admin_role(
-    anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient, seeded: Seeded,
+    anonymous: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient, seeded: Seeded,
     connection: Connection, asked: RouteCase,
 ) -> None:  # fmt: skip
     assert seeded
-    for stranger in (anybody, viewer):
+    for stranger in (anonymous, viewer):
         data = {"form_token": form_token(await viewer.get("/admin/")), "ids": "1", "why": "test"}
         response = await stranger.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
-        if stranger is anybody:
+        if stranger is anonymous:
             assert response.status_code == 303
             assert response.headers["location"].startswith("/admin/login")
         else:

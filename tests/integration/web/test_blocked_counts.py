@@ -7,7 +7,7 @@ import pytest
 from relay.operator.bulk.dead_letters import BEHIND_CAP
 from tests.support.web.incident import record_incident
 
-pytestmark = pytest.mark.usefixtures("_beats")
+pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
 
 _MORE = """
 INSERT INTO outbox.job (destination, topic, entity_key, payload, run_at)

@@ -14,7 +14,7 @@ from tests.support.queries import column, one
 from tests.support.web.dashboard import TOKENS, form_token
 from tests.support.web.incident import TRACE_ID, record_incident
 
-pytestmark = pytest.mark.usefixtures("_beats")
+pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
 
 PAGE = "/admin/entity?key=order-42"
 _OTHERS = """

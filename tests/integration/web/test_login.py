@@ -7,19 +7,19 @@ from relay.web.admin.access import MAX_AUTH_FAILURES
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token, log_in
 
 
-async def test_login_returns_to_the_requested_page(anybody: httpx.AsyncClient) -> None:
-    asked = await anybody.get("/admin/dead?error=503")
+async def test_login_returns_to_the_requested_page(anonymous: httpx.AsyncClient) -> None:
+    asked = await anonymous.get("/admin/dead?error=503")
     assert (asked.status_code, asked.headers["location"]) == (303, "/admin/login?next=%2Fadmin%2Fdead%3Ferror%3D503")
-    entered = await log_in(anybody, TOKENS["viewer"], wanted="/admin/dead?error=503")
+    entered = await log_in(anonymous, TOKENS["viewer"], wanted="/admin/dead?error=503")
     assert (entered.status_code, entered.headers["location"]) == (303, "/admin/dead?error=503")
-    assert (await anybody.get("/admin/dead?error=503")).status_code == 200
+    assert (await anonymous.get("/admin/dead?error=503")).status_code == 200
 
 
-async def test_login_with_a_wrong_token_is_rejected(anybody: httpx.AsyncClient) -> None:
-    response = await log_in(anybody, "wrong")
+async def test_login_with_a_wrong_token_is_rejected(anonymous: httpx.AsyncClient) -> None:
+    response = await log_in(anonymous, "wrong")
     assert response.status_code == 403
     assert "not valid" in response.text
-    assert (await anybody.get("/admin/")).status_code == 303
+    assert (await anonymous.get("/admin/")).status_code == 303
 
 
 @pytest.mark.parametrize("proto", [None, "https"])
@@ -39,13 +39,13 @@ async def test_session_cookie_has_restrictive_attributes(dashboard: ServedDashbo
         assert said == wanted | {f"max-age={8 * 3600}"}
 
 
-async def test_login_replaces_the_anonymous_session_cookie(anybody: httpx.AsyncClient) -> None:
-    await anybody.get("/admin/login")
-    before = anybody.cookies["relay_session"]
-    await log_in(anybody, TOKENS["admin"])
-    assert anybody.cookies["relay_session"] != before
-    anybody.cookies.clear()
-    assert (await anybody.get("/admin/", headers={"Cookie": f"relay_session={before}"})).status_code == 303
+async def test_login_replaces_the_anonymous_session_cookie(anonymous: httpx.AsyncClient) -> None:
+    await anonymous.get("/admin/login")
+    before = anonymous.cookies["relay_session"]
+    await log_in(anonymous, TOKENS["admin"])
+    assert anonymous.cookies["relay_session"] != before
+    anonymous.cookies.clear()
+    assert (await anonymous.get("/admin/", headers={"Cookie": f"relay_session={before}"})).status_code == 303
 
 
 async def test_ten_wrong_tokens_block_even_valid_tokens_from_that_ip_address(
@@ -72,8 +72,8 @@ async def test_x_forwarded_for_does_not_bypass_the_auth_rate_limit(dashboard: Se
     assert responses == [401] * MAX_AUTH_FAILURES + [429]
 
 
-async def test_form_with_too_many_fields_is_rejected(anybody: httpx.AsyncClient) -> None:
-    response = await anybody.post("/admin/login", data={f"field{number}": "" for number in range(101)})
+async def test_form_with_too_many_fields_is_rejected(anonymous: httpx.AsyncClient) -> None:
+    response = await anonymous.post("/admin/login", data={f"field{number}": "" for number in range(101)})
     assert response.status_code == 400
     assert "more than 100 fields" in response.text
 
@@ -86,8 +86,8 @@ async def test_form_with_too_many_fields_is_rejected(anybody: httpx.AsyncClient)
         "/other", "", "admin/", "/admin/\r\nSet-Cookie: a=b", "https:/admin/",
     ],
 )  # fmt: skip
-async def test_login_never_redirects_to_another_site(anybody: httpx.AsyncClient, wanted: str) -> None:
-    entered = await log_in(anybody, TOKENS["viewer"], wanted=wanted)
+async def test_login_never_redirects_to_another_site(anonymous: httpx.AsyncClient, wanted: str) -> None:
+    entered = await log_in(anonymous, TOKENS["viewer"], wanted=wanted)
     assert (entered.status_code, entered.headers["location"]) == (303, "/admin/")
 
 
@@ -96,8 +96,8 @@ async def test_login_page_skips_the_form_for_a_valid_session(viewer: httpx.Async
     assert (response.status_code, response.headers["location"]) == (303, "/admin/dead")
 
 
-async def test_cross_site_navigation_gets_a_reload_page_and_no_new_cookie(anybody: httpx.AsyncClient) -> None:
-    response = await anybody.get("/admin/jobs/1", headers={"Sec-Fetch-Site": "cross-site"})
+async def test_cross_site_navigation_gets_a_reload_page_and_no_new_cookie(anonymous: httpx.AsyncClient) -> None:
+    response = await anonymous.get("/admin/jobs/1", headers={"Sec-Fetch-Site": "cross-site"})
     assert response.status_code == 200
     assert 'http-equiv="refresh" content="0"' in response.text
     assert "set-cookie" not in response.headers
@@ -110,7 +110,7 @@ async def test_logging_out_ends_the_session(admin: httpx.AsyncClient) -> None:
     assert (await admin.get("/admin/")).status_code == 303
 
 
-async def test_login_name_is_sanitized_and_truncated_to_80_characters(anybody: httpx.AsyncClient) -> None:
-    await log_in(anybody, TOKENS["viewer"], name="  Ada\r\n\x07<b>Lovelace</b>  " + "x" * 100)
-    page = (await anybody.get("/admin/")).text
+async def test_login_name_is_sanitized_and_truncated_to_80_characters(anonymous: httpx.AsyncClient) -> None:
+    await log_in(anonymous, TOKENS["viewer"], name="  Ada\r\n\x07<b>Lovelace</b>  " + "x" * 100)
+    page = (await anonymous.get("/admin/")).text
     assert f"&lt;/b&gt; {'x' * (80 - len('Ada <b>Lovelace</b> '))} (viewer token)</span>" in page

@@ -366,7 +366,7 @@ async def test_ping_page_previews_the_request_and_explains_a_failure(
     assert "the path was not found" in page
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_overview_warns_when_replicas_have_different_destination_urls(
     admin: httpx.AsyncClient, connection: Connection
 ) -> None:

@@ -8,7 +8,7 @@ import pytest
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.incident import record_incident
 
-pytestmark = pytest.mark.usefixtures("_beats")
+pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
 
 JOB_PAGES = ("/jobs/3", "/jobs", "/entity?key=order-42", "/destinations/billing")
 _STORE = "INSERT INTO outbox.response (job_id, delivered_at, body) VALUES (3, now(), '<i>task 399</i>')"

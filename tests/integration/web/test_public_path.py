@@ -43,7 +43,7 @@ async def test_every_link_and_redirect_stays_under_admin_path(admin, arrives):
 
 
 @arrivals
-async def test_redirects_include_admin_path_but_no_host(anybody, arrives):
+async def test_redirects_include_admin_path_but_no_host(anonymous, arrives):
     for path, wanted in {
         "": "/",
         "?_=1": "/?_=1",
@@ -51,20 +51,20 @@ async def test_redirects_include_admin_path_but_no_host(anybody, arrives):
         "/api/v1/status/": "/api/v1/status",
         "/dead?error=503": "/login?next=%2Ftools%2Frelay%2Fdead%3Ferror%3D503",
     }.items():
-        assert (await anybody.get(arrives + path)).headers["location"] == BASE + wanted
+        assert (await anonymous.get(arrives + path)).headers["location"] == BASE + wanted
 
 
 @pytest.mark.parametrize(
     ("wanted", "reached"),
     [(f"{BASE}/dead?error=503", f"{BASE}/dead?error=503"), ("/admin/dead", f"{BASE}/"), (f"{BASE}-2/", f"{BASE}/")],
 )
-async def test_login_redirects_only_to_pages_under_admin_path(anybody, wanted, reached):
-    assert (await log_in(anybody, TOKENS["viewer"], wanted=wanted, base=BASE)).headers["location"] == reached
+async def test_login_redirects_only_to_pages_under_admin_path(anonymous, wanted, reached):
+    assert (await log_in(anonymous, TOKENS["viewer"], wanted=wanted, base=BASE)).headers["location"] == reached
 
 
 @arrivals
-async def test_session_cookie_is_scoped_to_admin_path_at_login_and_logout(anybody, admin, arrives):
-    shown = await anybody.get(f"{arrives}/login")
+async def test_session_cookie_is_scoped_to_admin_path_at_login_and_logout(anonymous, admin, arrives):
+    shown = await anonymous.get(f"{arrives}/login")
     left = await admin.post(f"{arrives}/logout", data={"form_token": form_token(await admin.get(f"{arrives}/"))})
     for response in (shown, left):
         assert f"Path={BASE}" in response.headers["set-cookie"].split("; ")

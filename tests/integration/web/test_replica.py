@@ -60,9 +60,9 @@ async def test_dashboard_is_disabled_without_a_token(installation: Installation)
     port = free_port()
     installation.configure({}, web={"port": port})
     replica = await installation.start()
-    async with web.client(f"http://127.0.0.1:{port}") as anybody:
+    async with web.client(f"http://127.0.0.1:{port}") as anonymous:
         for path in ("/admin/", "/admin/login", "/admin/api/v1/status", "/admin/static/app.css"):
-            assert (await anybody.get(path)).status_code == 404
+            assert (await anonymous.get(path)).status_code == 404
     assert await replica.stop() == 0
 
 

@@ -28,7 +28,7 @@ async def rules() -> str:
 
 
 @pytest.fixture
-async def seeded(connection: Connection, _beats: None) -> Seeded:
+async def seeded(connection: Connection, _replica_heartbeats: None) -> Seeded:
     """Seeds the outbox with dead letters, a failing destination and other delivery problems."""
     return await seed(connection)
 

@@ -58,7 +58,7 @@ async def dashboard(database: str) -> AsyncIterator[ServedDashboard]:
 
 
 @pytest.fixture
-async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -> int:
+async def dead_job_id(acme: TenantScope, globex: TenantScope, connection: Connection) -> int:
     """The id of the dead job for acme's order 42. Globex also has a dead job for an order 42, and two waiting jobs."""
     await create_endpoint(acme, "https://hooks.warehouse.acme.example/orders", description="Warehouse in Rotterdam")
     await create_endpoint(globex, "https://integrations.globex.example/hook")
@@ -75,14 +75,14 @@ async def lost(acme: TenantScope, globex: TenantScope, connection: Connection) -
 
 
 async def test_dead_job_is_found_by_tenant_name_and_redriven(
-    window: OpenWindow, lost: int, connection: Connection
+    window: OpenWindow, dead_job_id: int, connection: Connection
 ) -> None:
     async with window() as page:
         await search_jobs(page, "acme")
         await expect(page.get_by_role("status")).to_have_text("2 shown.")
         await page.get_by_role("link", name="Dead 1").click()
         row = page.get_by_role("row").filter(has_text="acme/order-42")
-        for text in (str(lost), "Warehouse in Rotterdam", "hooks.warehouse.acme.example"):
+        for text in (str(dead_job_id), "Warehouse in Rotterdam", "hooks.warehouse.acme.example"):
             await expect(row).to_contain_text(text)
         await expect(row.locator(".response")).to_have_attribute("title", ERROR)
         await page.get_by_role("link", name="Redrive or discard").click()
@@ -96,7 +96,7 @@ async def test_dead_job_is_found_by_tenant_name_and_redriven(
     assert await rows(connection, "SELECT tenant FROM outbox.job WHERE status = 'dead'") == [("globex",)]
 
 
-@pytest.mark.usefixtures("lost")
+@pytest.mark.usefixtures("dead_job_id")
 @pytest.mark.parametrize("configured", [False, True], ids=["only endpoints", "both kinds"])
 @pytest.mark.parametrize("phone", [False, True], ids=["1,200 pixels", "phone"])
 async def test_job_lists_do_not_overflow_or_wrap_inside_a_topic_segment(

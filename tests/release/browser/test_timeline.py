@@ -9,7 +9,7 @@ from tests.support.web.incident import record_incident
 
 
 @pytest.mark.parametrize("phone", [False, True], ids=["light desktop", "dark phone"])
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_incident_pages_are_accessible_and_have_no_horizontal_overflow(
     chromium, rules, database, connection, phone
 ):

@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.config.multidb import section as databases
+from relay.config.multidb import section as multidb_section
 from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
 from tests.release.chart.pod import pod_specs
 from tests.release.chart.values import RELEASED_VALUES
@@ -30,7 +30,7 @@ def test_each_pod_connects_to_each_database_as_its_own_user(tmp_path: Path) -> N
     assert len(pod_specs(rendered)) == 7
     for number, pod in enumerate(pod_specs(rendered)):
         settings = load_pod_settings(rendered, pod, tmp_path / str(number), SECRET_VALUES)
-        named, listed = databases.named_sections(settings.database, settings.databases), settings.databases.listed
+        named, listed = multidb_section.named_sections(settings.database, settings.databases), settings.databases.listed
         north, base = (
             ("owner-north", "host=owner-tenants") if pod in AS_OWNER else ("db-north", "host=tenants user=relay")
         )

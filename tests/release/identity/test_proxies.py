@@ -17,8 +17,7 @@ from relay.http.endpoints.proxied_sender import ProxiedSender
 from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
-from tests.support import external_tools
-from tests.support import fake_dns as resolving
+from tests.support import external_tools, fake_dns
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
 from tests.support.installation import Installation
@@ -27,7 +26,7 @@ from tests.support.ports import free_port, wait_for_port
 from tests.support.queries import rows
 from tests.support.receiver import HEADERS, Receiver, keep_responding, raw_receiver
 
-names = resolving.names
+names = fake_dns.names
 pytestmark = pytest.mark.usefixtures("names")
 
 PASSWORD, FORBIDDEN = "pr0xys3cret", "127.0.0.99"

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from relay import __version__
-from tests.release.image import store as recipe
+from tests.release.image import store as image_store
 from tests.release.image.store import BASE, IMAGE, Store, missing_prerequisites
 from tests.support.pythons import pythons
 from tests.support.repository import ROOT
@@ -73,7 +73,7 @@ def _context(tree: Path) -> list[Path]:
 
 def _file(name: str, sources: Iterable[Path]) -> Path:
     digest = hashlib.sha256()
-    for path in (Path(recipe.__file__), *sources):
+    for path in (Path(image_store.__file__), *sources):
         digest.update(b"\0".join((bytes(path), path.read_bytes(), b"")))
     return CACHE / name / f"{digest.hexdigest()[:16]}.tar"
 

@@ -89,9 +89,9 @@ def measure(sandbox, postgres, template):
 
 
 @pytest.fixture(scope="module")
-async def together(request, measure):
+async def case_tasks(request, measure):
     """Runs the cases of all selected tests that use this fixture concurrently, and returns their finished tasks."""
-    chosen = [item for item in request.session.items if item.path == request.path and "together" in item.fixturenames]
+    chosen = [item for item in request.session.items if item.path == request.path and "case_tasks" in item.fixturenames]
     cases = [item.callspec.params["case"] for item in chosen]
     tasks = {case: asyncio.create_task(measure(case)) for case in cases}
     await asyncio.wait(tasks.values())
@@ -100,8 +100,8 @@ async def together(request, measure):
 
 # These cases take longest, so they begin first.
 @for_each(steady(), "all troubles, destination, 2")
-def test_receiver_failures_do_not_delay_first_attempts_under_steady_traffic(case, together, report):
-    figures = together[case].result()
+def test_receiver_failures_do_not_delay_first_attempts_under_steady_traffic(case, case_tasks, report):
+    figures = case_tasks[case].result()
     report(shown(figures))
     assert figures["wait_s"] <= 10
     if case.slows:
@@ -114,8 +114,8 @@ def test_receiver_failures_do_not_delay_first_attempts_under_steady_traffic(case
     "limit_req, endpoint, 2",
     "always 6 s, destination, 1",
 )
-def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, together, report):
-    figures = together[case].result()
+def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, case_tasks, report):
+    figures = case_tasks[case].result()
     report(shown(figures))
     assert figures["share"] >= case.least
 
@@ -128,8 +128,8 @@ def test_a_backlog_uses_most_of_the_capacity_of_a_slow_receiver(case, together, 
     "behind 100 with 404, endpoint, 1",
     "behind 100 with 502, destination, 1",
 )
-def test_poison_jobs_delay_healthy_jobs_only_briefly(case, together, report):
-    figures = together[case].result()
+def test_poison_jobs_delay_healthy_jobs_only_briefly(case, case_tasks, report):
+    figures = case_tasks[case].result()
     report(shown(figures))
     assert figures["wait_s"] <= case.most_s
 

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.timed, pytest.mark.parametrize("storm", ["destination"
 
 
 @pytest.fixture(scope="module")
-async def figures(length: Length) -> Figures:
+async def measurements(length: Length) -> Figures:
     plan = replace(length(SHORT, LONG), kinds=(NEW,), undici=False)
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         # Use a thread, because the benchmark runs its own event loop.
@@ -28,21 +28,21 @@ async def figures(length: Length) -> Figures:
 
 
 def test_handshake_storm_delays_a_quiet_destination_by_under_100_handshakes(
-    figures: Figures, storm: str, report: Callable[[object], None]
+    measurements: Figures, storm: str, report: Callable[[object], None]
 ) -> None:
-    report(figures["storms"][storm])
-    assert figures["quiet_p99_ms"][storm] < figures["quiet_p99_limit_ms"]
+    report(measurements["storms"][storm])
+    assert measurements["quiet_p99_ms"][storm] < measurements["quiet_p99_limit_ms"]
 
 
-def test_health_check_responds_within_1_s_during_a_handshake_storm(figures: Figures, storm: str) -> None:
-    assert figures["storms"][storm]["slowest_health_check_ms"] <= 1_000
+def test_health_check_responds_within_1_s_during_a_handshake_storm(measurements: Figures, storm: str) -> None:
+    assert measurements["storms"][storm]["slowest_health_check_ms"] <= 1_000
 
 
-def test_heartbeats_and_lease_renewals_stay_on_time_during_a_handshake_storm(figures: Figures, storm: str) -> None:
+def test_heartbeats_and_lease_renewals_stay_on_time_during_a_handshake_storm(measurements: Figures, storm: str) -> None:
     # A replica sends a heartbeat every 5 s and renews its 60 s leases every 20 s, each with up to 50% jitter.
-    assert figures["storms"][storm]["oldest_beat_s"] <= 10
-    assert figures["storms"][storm]["shortest_lease_s"] >= 25
+    assert measurements["storms"][storm]["oldest_beat_s"] <= 10
+    assert measurements["storms"][storm]["shortest_lease_s"] >= 25
 
 
-def test_handshake_storm_causes_no_failed_attempts_or_endpoints(figures: Figures, storm: str) -> None:
-    assert figures["storms"][storm]["failed"] == 0
+def test_handshake_storm_causes_no_failed_attempts_or_endpoints(measurements: Figures, storm: str) -> None:
+    assert measurements["storms"][storm]["failed"] == 0

@@ -11,23 +11,23 @@ GROWTH = 1.2
 
 
 @pytest.fixture(scope="module")
-async def figures(length: Length) -> Figures:
+async def measurements(length: Length) -> Figures:
     return await snapshot.measure(rows=length(50_000, 1_000_000))
 
 
-def test_snapshot_creates_exactly_one_job_per_row(figures: Figures) -> None:
-    assert (figures["missing"], figures["repeated"]) == (0, 0)
+def test_snapshot_creates_exactly_one_job_per_row(measurements: Figures) -> None:
+    assert (measurements["missing"], measurements["repeated"]) == (0, 0)
 
 
-def test_snapshot_command_memory_does_not_grow_with_table_size(figures: Figures) -> None:
-    assert 0 < figures["command_mib"] <= GROWTH * figures["command_mib_for_1000_rows"]
+def test_snapshot_command_memory_does_not_grow_with_table_size(measurements: Figures) -> None:
+    assert 0 < measurements["command_mib"] <= GROWTH * measurements["command_mib_for_1000_rows"]
 
 
-def test_snapshot_database_session_memory_does_not_grow_with_table_size(figures: Figures) -> None:
+def test_snapshot_database_session_memory_does_not_grow_with_table_size(measurements: Figures) -> None:
     # Allow 4 MiB extra: a session uses only a few MiB, and the small table's two batches do not fill its caches.
-    assert 0 < figures["session_mib"] <= GROWTH * figures["session_mib_for_1000_rows"] + 4
+    assert 0 < measurements["session_mib"] <= GROWTH * measurements["session_mib_for_1000_rows"] + 4
 
 
-def test_snapshot_keeps_the_backlog_near_max_backlog(figures: Figures) -> None:
+def test_snapshot_keeps_the_backlog_near_max_backlog(measurements: Figures) -> None:
     # The backlog can exceed the limit, because a replica releases claimed jobs that it cannot start.
-    assert figures["highest_backlog"] <= GROWTH * DEFAULT_MAX_BACKLOG
+    assert measurements["highest_backlog"] <= GROWTH * DEFAULT_MAX_BACKLOG

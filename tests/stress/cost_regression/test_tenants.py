@@ -26,7 +26,7 @@ async def counts(length: Length) -> Figures:
 
 
 @pytest.fixture(scope="module")
-async def times(length: Length) -> Figures:
+async def timings(length: Length) -> Figures:
     return await measured(length, "deliveries", "backlog")
 
 
@@ -45,22 +45,22 @@ def test_memory_per_tls_host_stays_within_the_documented_sizing(counts: Figures,
 
 @pytest.mark.timed
 def test_endpoint_throughput_is_at_least_a_quarter_of_single_destination_throughput(
-    times: Figures, report: Callable[[object], None]
+    timings: Figures, report: Callable[[object], None]
 ) -> None:
-    report(times)
-    assert times["ratios"]["deliveries"] >= 0.25
+    report(timings)
+    assert timings["ratios"]["deliveries"] >= 0.25
 
 
 @pytest.mark.timed
 @pytest.mark.parametrize(("name", "most"), [("quiet_tenant_p99", 3), ("quiet_destination_p99", 2)])
 def test_busy_and_failing_tenants_add_limited_latency_for_quiet_tenants_and_destinations(
-    times: Figures, length: Length, name: str, most: float
+    timings: Figures, length: Length, name: str, most: float
 ) -> None:
-    p99_ms, baseline_ms = times["measured"][name]
+    p99_ms, baseline_ms = timings["measured"][name]
     # In a short round the p99 is the second-longest wait, so a single machine stall can determine it.
-    assert times["ratios"][name] <= most or (length.is_short and p99_ms <= baseline_ms + 50)
+    assert timings["ratios"][name] <= most or (length.is_short and p99_ms <= baseline_ms + 50)
 
 
 @pytest.mark.timed
-def test_the_memory_of_a_replica_with_a_tenants_backlog_is_bounded(times: Figures) -> None:
-    assert times["memory_mib"] <= MOST_MIB
+def test_the_memory_of_a_replica_with_a_tenants_backlog_is_bounded(timings: Figures) -> None:
+    assert timings["memory_mib"] <= MOST_MIB

@@ -11,8 +11,7 @@ from tests.stress.faults.network_link import NetworkLink
 from tests.stress.faults.traffic import DATABASE_RECOVERY_S, LEASE_S, REPLICAS, Traffic, start_traffic
 from tests.support.environment import MAJOR
 from tests.support.postgres import Postgres
-from tests.support.proxies.dropping import DroppingProxy as Commits
-from tests.support.proxies.dropping import Loss
+from tests.support.proxies.dropping import DroppingProxy, Loss
 from tests.support.proxies.silencing import SilencingProxy
 
 pytestmark = [pytest.mark.timed, pytest.mark.timeout(300)]
@@ -101,7 +100,7 @@ async def test_no_job_is_lost_when_connections_break_during_commit(
     lost: Loss, sandbox: Sandbox, server: Postgres, report
 ) -> None:
     dsn = server.create_database("faults")
-    async with Commits(server.port) as proxy, start_traffic(sandbox, server, dsn, port=proxy.port) as traffic:
+    async with DroppingProxy(server.port) as proxy, start_traffic(sandbox, server, dsn, port=proxy.port) as traffic:
         for _ in range(30):
             await traffic.flows(10)
             proxy.lose = lost

@@ -53,7 +53,7 @@ class Phases:
 
 
 @dataclass(frozen=True)
-class Seen:
+class Observations:
     """The jobs of the run, and their requests."""
 
     committed: Sequence[int]
@@ -122,7 +122,7 @@ async def scale(installation: Installation, length: Length) -> tuple[Replica, Ph
 
 
 @pytest.fixture(scope="module")
-async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
+async def observed(sandbox, postgres, template, tmp_path_factory, length) -> Observations:
     async with (
         temporary_database(postgres, template, "fleet") as dsn,
         connected(dsn) as connection,
@@ -139,31 +139,31 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
         last.signal(signal.SIGHUP)
         await until(connection, "SELECT every(status = 'done') FROM outbox.job")
         await last.stop()
-    return Seen(committed, receiver.completed, phases)
+    return Observations(committed, receiver.completed, phases)
 
 
-def test_fleet_exceeds_its_rate_limit_by_at_most_10_percent_in_any_10_s(seen, report):
-    worst = max_in_window([each.started for each in seen.limited("rated")], 10.0) / (10 * RATE_PER_S)
+def test_fleet_exceeds_its_rate_limit_by_at_most_10_percent_in_any_10_s(observed, report):
+    worst = max_in_window([each.started for each in observed.limited("rated")], 10.0) / (10 * RATE_PER_S)
     report(f"the fullest 10 s had {worst:.3f} of the limit")
     assert worst <= 1.1
 
 
-def test_stable_fleet_reaches_90_percent_of_its_rate_limit(seen, report):
-    starts_s = [each.started for each in seen.limited("rated")]
-    least = min(rate_ratio(starts_s, phase, RATE_PER_S) for phase in seen.phases.stable_s)
+def test_stable_fleet_reaches_90_percent_of_its_rate_limit(observed, report):
+    starts_s = [each.started for each in observed.limited("rated")]
+    least = min(rate_ratio(starts_s, phase, RATE_PER_S) for phase in observed.phases.stable_s)
     report(f"the emptiest stable phase had {least:.3f} of the limit")
     assert least >= 0.9
 
 
 @pytest.mark.parametrize("destination", ["narrow", "serial"])
-def test_concurrent_requests_never_exceed_max_in_flight_total(destination, seen, report):
-    counted = [each for each in seen.limited(destination) if not seen.is_late(each)]
+def test_concurrent_requests_never_exceed_max_in_flight_total(destination, observed, report):
+    counted = [each for each in observed.limited(destination) if not observed.is_late(each)]
     most = peak_in_flight(counted)
     report(f"at most {most} of {len(counted)} requests were open")
     assert 0 < most <= DESTINATIONS[destination]["max_in_flight_total"]
 
 
-def test_every_job_arrives_in_per_entity_order(seen):
-    requests = oracle.from_arrivals(seen.arrivals)
-    excused = {each for each in oracle.duplicates(requests) if seen.is_late(each.source)}
-    assert oracle.find_violations((each for each in requests if each not in excused), seen.committed) == []
+def test_every_job_arrives_in_per_entity_order(observed):
+    requests = oracle.from_arrivals(observed.arrivals)
+    excused = {each for each in oracle.duplicates(requests) if observed.is_late(each.source)}
+    assert oracle.find_violations((each for each in requests if each not in excused), observed.committed) == []

@@ -70,10 +70,10 @@ async def installation(sandbox, slow, tmp_path):
 
 
 @pytest.fixture
-def broken_by(slow, url, installation, length, report):
+def violated_bounds(slow, url, installation, length, report):
     """Returns a function that runs an activity, reports its measurements, and returns the violated bounds."""
 
-    async def broken_by(activity: Activity) -> list[str]:
+    async def violated_bounds(activity: Activity) -> list[str]:
         rows = activity.rows // length(5, 1)
         products = rows if activity is ACTIVITIES["snapshot"] else _PRODUCTS
         async with (
@@ -91,18 +91,18 @@ def broken_by(slow, url, installation, length, report):
         # The `ordered` producer must never wait for the relay's rows, so its latency is the plain commit latency.
         return find_violations(watch.observed, commit_ms=max(producers.took_ms["ordered"]))
 
-    return broken_by
+    return violated_bounds
 
 
-async def test_deliberately_injected_lock_and_notify_are_detected(broken_by):
-    messages = "\n".join(await broken_by(NEGATIVE_CONTROL))
+async def test_deliberately_injected_lock_and_notify_are_detected(violated_bounds):
+    messages = "\n".join(await violated_bounds(NEGATIVE_CONTROL))
     assert "of relay planted" in messages
     assert "commit of a change" in messages
 
 
 @pytest.mark.parametrize("name", ACTIVITIES)
-async def test_relay_activity_blocks_producers_only_within_the_documented_bounds(name, broken_by):
-    assert await broken_by(ACTIVITIES[name]) == []
+async def test_relay_activity_blocks_producers_only_within_the_documented_bounds(name, violated_bounds):
+    assert await violated_bounds(ACTIVITIES[name]) == []
 
 
 async def _prepare(outbox: Outbox, activity: Activity, url: str, products: int) -> None:

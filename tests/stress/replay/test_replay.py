@@ -59,7 +59,7 @@ Period = tuple[float, float]
 
 
 @dataclass
-class Seen:
+class Observations:
     """The record of a run. `committed` and `requests` are keyed by destination."""
 
     history: list[int]
@@ -171,7 +171,7 @@ def configure(installation: Installation, receiver: Receiver, *names: str) -> No
 
 
 @pytest.fixture(scope="module")
-async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
+async def observed(sandbox, postgres, template, tmp_path_factory, length) -> Observations:
     async with (
         temporary_database(postgres, template, "replay") as dsn,
         connected(dsn) as connection,
@@ -207,34 +207,37 @@ async def seen(sandbox, postgres, template, tmp_path_factory, length) -> Seen:
     requests = {
         name: oracle.from_arrivals(each for each in receiver.completed if each.path == f"/{name}") for name in committed
     }
-    return Seen(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
+    return Observations(history, quiet, replays, producer.committed_s, backfilled, orders, committed, requests)
 
 
-def test_replay_resends_every_job_in_order_with_no_live_job_in_between(seen):
-    for requests in seen.of_each_replay():
-        assert oracle.find_violations(as_ordered_requests(requests), seen.history) == []
+def test_replay_resends_every_job_in_order_with_no_live_job_in_between(observed):
+    for requests in observed.of_each_replay():
+        assert oracle.find_violations(as_ordered_requests(requests), observed.history) == []
 
 
-def test_no_attempt_arrives_twice_during_a_replay(seen):
-    for requests in seen.of_each_replay():
+def test_no_attempt_arrives_twice_during_a_replay(observed):
+    for requests in observed.of_each_replay():
         assert duplicate_attempts(requests) == []
 
 
-def test_live_jobs_arrive_in_order_during_replays(seen, report):
-    assert oracle.find_violations(seen.requests["shop"], seen.committed["shop"]) == []
+def test_live_jobs_arrive_in_order_during_replays(observed, report):
+    assert oracle.find_violations(observed.requests["shop"], observed.committed["shop"]) == []
     report(
-        f"{len(seen.replays)} replays of {JOBS} jobs; live jobs had {seen.live_p99_ratio():.3f} times their usual p99"
+        f"{len(observed.replays)} replays of {JOBS} jobs; "
+        f"live jobs had {observed.live_p99_ratio():.3f} times their usual p99"
     )
 
 
-def test_a_backfill_gives_each_entity_the_same_events_in_the_same_order(seen, report):
-    report(f"{seen.backfilled} jobs were backfilled")
-    assert [entity_key for entity_key, shop, archive in seen.orders if shop != archive] == []
-    assert {each.source.key for each in seen.requests["archive"]} == {key for _, shop, _ in seen.orders for key in shop}
+def test_a_backfill_gives_each_entity_the_same_events_in_the_same_order(observed, report):
+    report(f"{observed.backfilled} jobs were backfilled")
+    assert [entity_key for entity_key, shop, archive in observed.orders if shop != archive] == []
+    assert {each.source.key for each in observed.requests["archive"]} == {
+        key for _, shop, _ in observed.orders for key in shop
+    }
 
 
-def test_backfilled_destination_gets_each_job_once_and_in_order(seen):
-    requests = seen.requests["archive"]
+def test_backfilled_destination_gets_each_job_once_and_in_order(observed):
+    requests = observed.requests["archive"]
     assert not any(each.is_redrive for each in requests)
-    assert oracle.find_violations(requests, seen.committed["archive"]) == []
+    assert oracle.find_violations(requests, observed.committed["archive"]) == []
     assert oracle.duplicates(requests) == []

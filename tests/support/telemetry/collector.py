@@ -9,7 +9,7 @@ from typing import Any, Self
 from aiohttp import web
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from opentelemetry.proto.common.v1.common_pb2 import KeyValue
-from opentelemetry.proto.trace.v1.trace_pb2 import Span as Sent
+from opentelemetry.proto.trace.v1.trace_pb2 import Span as ProtoSpan
 from opentelemetry.proto.trace.v1.trace_pb2 import Status
 
 Attributes = dict[str, Any]
@@ -108,10 +108,10 @@ class Collector:
         await self._runner.cleanup()
 
 
-def _span(sent: Sent, resource: Attributes) -> Span:
+def _span(sent: ProtoSpan, resource: Attributes) -> Span:
     return Span(
         name=sent.name,
-        kind=Sent.SpanKind.Name(sent.kind).removeprefix("SPAN_KIND_"),
+        kind=ProtoSpan.SpanKind.Name(sent.kind).removeprefix("SPAN_KIND_"),
         trace_id=sent.trace_id.hex(),
         span_id=sent.span_id.hex(),
         parent=sent.parent_span_id.hex(),

@@ -184,7 +184,7 @@ CAUGHT_UP = "SELECT bool_and(srsubstate = 'r'), (SELECT count(*) FROM outbox.job
 
 
 @pytest.fixture
-def sides() -> Iterator[tuple[Postgres, Postgres]]:
+def server_pair() -> Iterator[tuple[Postgres, Postgres]]:
     """Two PostgreSQL servers. The first (old) server has `wal_level = logical`."""
     old = {**OPTIONS, "wal_level": "logical"}
     with (
@@ -198,9 +198,9 @@ def sides() -> Iterator[tuple[Postgres, Postgres]]:
 
 @pytest.mark.long
 async def test_advance_ids_command_prevents_job_id_reuse_after_logical_replication(
-    sides: tuple[Postgres, Postgres], tmp_path: Path
+    server_pair: tuple[Postgres, Postgres], tmp_path: Path
 ) -> None:
-    blue, green = sides
+    blue, green = server_pair
     old, new = blue.create_database("app"), green.create_database("app")
     await migrate(old)
     with psycopg.connect(green.dsn(), autocommit=True) as owner:

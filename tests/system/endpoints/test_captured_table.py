@@ -3,7 +3,7 @@
 import pytest
 from standardwebhooks import Webhook
 
-from tests.support import installation as replica
+from tests.support import installation as installation_module
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import SECRET, add
 from tests.support.markdown import snippet
@@ -47,7 +47,7 @@ async def test_documented_capture_statement_produces_ordered_signed_events(insta
     shop.writer.execute("DELETE FROM orders")
 
     _failed, *arrivals = await receiver.wait_for(13)
-    assert [(each["op"], each["row"]["total"]) for each in verified(arrivals, replica.SECRET)] == [
+    assert [(each["op"], each["row"]["total"]) for each in verified(arrivals, installation_module.SECRET)] == [
         ("created", 0),
         *(("updated", total) for total in range(1, 11)),
         ("deleted", 10),

@@ -97,7 +97,7 @@ async def public(
 
 
 @pytest.fixture(scope="module")
-async def wide(
+async def unrestricted(
     sandbox: Sandbox, postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFactory, shared: Servers
 ) -> AsyncIterator[GuardedReplica]:
     """A replica with `endpoints.egress: any`, whose `defaults` set a proxy, a header and a client certificate."""
@@ -152,11 +152,11 @@ async def test_endpoint_cannot_reach_a_forbidden_address_in_any_notation(
 
 
 async def test_egress_any_still_rejects_unspecified_link_local_and_multicast_endpoints(
-    wide: GuardedReplica, servers: Servers
+    unrestricted: GuardedReplica, servers: Servers
 ) -> None:
-    outcomes = await outcomes_of_hosts(wide, ALWAYS_BLOCKED, servers.hook.port)
+    outcomes = await outcomes_of_hosts(unrestricted, ALWAYS_BLOCKED, servers.hook.port)
     assert set(outcomes.values()) == {"refused when saved"}
-    assert (wide.stopped(), servers.hook.arrivals) == ([], [])
+    assert (unrestricted.stopped(), servers.hook.arrivals) == ([], [])
 
 
 async def test_endpoint_host_that_later_resolves_to_a_private_address_is_blocked(
@@ -166,13 +166,13 @@ async def test_endpoint_host_that_later_resolves_to_a_private_address_is_blocked
 
 
 async def test_egress_any_blocks_a_host_that_later_resolves_to_a_metadata_address(
-    wide: GuardedReplica, servers: Servers
+    unrestricted: GuardedReplica, servers: Servers
 ) -> None:
-    await assert_rebinding_is_refused(wide, servers, "127.0.0.1", NO_WEBHOOK)
+    await assert_rebinding_is_refused(unrestricted, servers, "127.0.0.1", NO_WEBHOOK)
 
 
 async def test_endpoint_host_is_checked_again_when_its_dns_changes_after_a_delivery(
-    wide: GuardedReplica, servers: Servers
+    unrestricted: GuardedReplica, servers: Servers
 ) -> None:
     async def slowly_and_close(_arrival: Arrival) -> web.StreamResponse:
         # The replica caches DNS results for several seconds. Respond slowly, so that few requests are sent meanwhile.
@@ -182,17 +182,17 @@ async def test_endpoint_host_is_checked_again_when_its_dns_changes_after_a_deliv
         return response
 
     servers.hook.responder = slowly_and_close
-    wide.set_dns_records({"moving.test": ["127.0.0.1"]})
-    await wide.add("moving", f"http://moving.test:{servers.hook.port}/hook")
-    assert await wide.send("moving") == {"moving": "done"}
-    wide.set_dns_records({"moving.test": ["0.0.0.0"]})
+    unrestricted.set_dns_records({"moving.test": ["127.0.0.1"]})
+    await unrestricted.add("moving", f"http://moving.test:{servers.hook.port}/hook")
+    assert await unrestricted.send("moving") == {"moving": "done"}
+    unrestricted.set_dns_records({"moving.test": ["0.0.0.0"]})
 
     async def refusal() -> dict[str, str] | None:
-        outcome = await wide.send("moving")
+        outcome = await unrestricted.send("moving")
         return None if outcome == {"moving": "done"} else outcome
 
     outcome = await eventually(refusal)
-    assert (outcome, wide.stopped()) == ({"moving": "egress"}, [])
+    assert (outcome, unrestricted.stopped()) == ({"moving": "egress"}, [])
 
 
 async def test_endpoint_saved_under_a_looser_egress_policy_is_blocked_at_delivery(
@@ -208,26 +208,28 @@ async def test_endpoint_saved_under_a_looser_egress_policy_is_blocked_at_deliver
 
 
 async def test_endpoint_does_not_inherit_the_proxy_or_headers_from_defaults(
-    wide: GuardedReplica, servers: Servers
+    unrestricted: GuardedReplica, servers: Servers
 ) -> None:
-    await wide.add("direct", servers.hook.url())
-    assert await wide.send("direct") == {"direct": "done"}
+    await unrestricted.add("direct", servers.hook.url())
+    assert await unrestricted.send("direct") == {"direct": "done"}
     [arrival] = servers.hook.arrivals
     assert "X-Operator" not in arrival.headers
     assert servers.other.arrivals == []
 
 
 async def test_endpoint_does_not_inherit_the_client_certificate_from_defaults(
-    wide: GuardedReplica, servers: Servers
+    unrestricted: GuardedReplica, servers: Servers
 ) -> None:
-    await wide.add("secure", f"https://localhost:{servers.tls_port}/hook")
-    assert await wide.send("secure") == {"secure": "done"}
+    await unrestricted.add("secure", f"https://localhost:{servers.tls_port}/hook")
+    assert await unrestricted.send("secure") == {"secure": "done"}
     assert servers.certificates == [None]
 
 
 @pytest.mark.parametrize("code", [301, 302, 303, 307, 308])
-async def test_redirect_from_an_endpoint_is_not_followed(wide: GuardedReplica, servers: Servers, code: int) -> None:
+async def test_redirect_from_an_endpoint_is_not_followed(
+    unrestricted: GuardedReplica, servers: Servers, code: int
+) -> None:
     servers.hook.responder = status(code, Location=servers.other.url())
-    await wide.add(str(code), servers.hook.url())
-    assert await wide.send(str(code)) != {str(code): "done"}
+    await unrestricted.add(str(code), servers.hook.url())
+    assert await unrestricted.send(str(code)) != {str(code): "done"}
     assert (len(servers.hook.arrivals), servers.other.arrivals) == (1, [])

@@ -77,7 +77,7 @@ async def test_old_endpoint_secret_stops_signing_after_rotation_overlap_s(
 
 
 @pytest.fixture
-async def own(sandbox: Sandbox, postgres: Postgres, template: str, tmp_path: Path) -> AsyncIterator[Installation]:
+async def dedicated(sandbox: Sandbox, postgres: Postgres, template: str, tmp_path: Path) -> AsyncIterator[Installation]:
     """An installation with a dedicated database, in which a test may create a trigger."""
     installation = Installation(sandbox, tmp_path, postgres.create_database("endpoint_rekey", template=template))
     yield installation
@@ -96,21 +96,21 @@ async def seed(connection: Connection, receiver: Receiver, number: int) -> list[
 
 
 async def test_killing_and_rerunning_endpoint_rekey_causes_no_failed_or_duplicate_delivery(
-    own: Installation, receiver: Receiver, tmp_path: Path
+    dedicated: Installation, receiver: Receiver, tmp_path: Path
 ) -> None:
-    await enable(own, {"keys": [NEW, OLD]})
+    await enable(dedicated, {"keys": [NEW, OLD]})
     traffic, [old_key] = Traffic(receiver), OLD_KEYRING.ids
-    async with await AsyncConnection.connect(own.dsn, autocommit=True) as connection:
+    async with await AsyncConnection.connect(dedicated.dsn, autocommit=True) as connection:
         tenants = await seed(connection, receiver, BATCH_SIZE + MORE)
         # Every second job goes to an endpoint that the second rekey transaction updates.
         mixed = [
             tenant for number in range(BATCH_SIZE) for tenant in (tenants[number], tenants[BATCH_SIZE + number % MORE])
         ]
         await connection.execute(BLOCK_REKEY)
-        replica = await own.start()
-        async with run_traffic(own.dsn, traffic, mixed):
+        replica = await dedicated.start()
+        async with run_traffic(dedicated.dsn, traffic, mixed):
             await traffic.passes(10)
-            rekey = await start_relay(("endpoint", "rekey"), own.environment, tmp_path)
+            rekey = await start_relay(("endpoint", "rekey"), dedicated.environment, tmp_path)
             await until(connection, f"SELECT EXISTS ({BLOCKED_BACKEND})")
             backend = await value(connection, BLOCKED_BACKEND)
             await traffic.passes(10)
@@ -121,13 +121,13 @@ async def test_killing_and_rerunning_endpoint_rekey_causes_no_failed_or_duplicat
             assert await value(connection, WITH_KEY, old_key) == MORE
             await traffic.passes(10)
 
-            again = await own.command("endpoint", "rekey")
+            again = await dedicated.command("endpoint", "rekey")
             assert (again.code, again.output.split()[0]) == (0, str(MORE)), again.error
             assert await value(connection, WITH_KEY, old_key) == 0
 
             assert await replica.stop() == 0
-            own.configure({}, endpoints={**SECTION, "keys": [NEW]})
-            await own.start()
+            dedicated.configure({}, endpoints={**SECTION, "keys": [NEW]})
+            await dedicated.start()
             await traffic.passes(2 * MORE)
         assert (traffic.unverified, len(receiver.arrivals)) == ([], traffic.inserted)
         assert await value(connection, "SELECT count(*) FROM outbox.attempt") == 0

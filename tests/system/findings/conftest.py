@@ -13,7 +13,7 @@ def mode():
 
 
 @pytest.fixture
-async def it(several, receiver, installation, mode):
+async def harness(several, receiver, installation, mode):
     watched = FindingsHarness(installation, receiver, mode, several)
     async with watched.opened():
         yield watched

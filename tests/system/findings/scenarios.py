@@ -69,554 +69,565 @@ def refusing(key, number):
 
 
 @scenario("pending", "destination_failing")
-async def wrong_secret_and_one_job_whose_retry_is_hours_away(it):
-    it.receiver.responder = status(401)
-    await it.start()
-    await it.insert()
+async def wrong_secret_and_one_job_whose_retry_is_hours_away(harness):
+    harness.receiver.responder = status(401)
+    await harness.start()
+    await harness.insert()
     finding = yield
     assert (finding["subject"], finding["level"], bool(finding["since"])) == ("shop", "critical", True)
     assert ("401" in finding["cause"], finding["remedy"].index("secret") < 60) == (True, True)
-    it.receiver.responder = accept
-    await it.apply(finding, "ping", "job retry")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "ping", "job retry")
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "destination_failing")
-async def receiver_is_down(it):
-    await it.start({"url": f"http://127.0.0.1:{free_port()}/"})
-    await it.insert(3)
+async def receiver_is_down(harness):
+    await harness.start({"url": f"http://127.0.0.1:{free_port()}/"})
+    await harness.insert(3)
     finding = yield
     assert "cannot connect" in finding["remedy"]
-    it.configure()
-    await it.replica.event("configuration_read")
-    await it.apply(finding, "ping", "job retry")
-    await it.until(ALL_DONE)
+    harness.configure()
+    await harness.replica.event("configuration_read")
+    await harness.apply(finding, "ping", "job retry")
+    await harness.until(ALL_DONE)
 
 
 @scenario("blocked", "jobs_failing")
-async def one_job_fails_among_deliveries_and_holds_up_its_entity(it):
-    it.receiver.responder = refusing("poison", 422)
-    await it.start()
-    await it.insert(entity_key="'a'", idempotency_key="'poison'")
-    await it.insert(2, entity_key="'a'")
-    await it.until(FAILED)
-    await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
-    await it.insert()
+async def one_job_fails_among_deliveries_and_holds_up_its_entity(harness):
+    harness.receiver.responder = refusing("poison", 422)
+    await harness.start()
+    await harness.insert(entity_key="'a'", idempotency_key="'poison'")
+    await harness.insert(2, entity_key="'a'")
+    await harness.until(FAILED)
+    await harness.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
+    await harness.insert()
     finding = yield
     assert finding["cause"].startswith("job 1 has failed 1 attempt (422 ")
     assert finding["cause"].endswith("with 2 jobs behind it")
-    it.receiver.responder = accept
-    await it.apply(finding, "job show", "job retry")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "job show", "job retry")
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "jobs_failing")
-async def two_bad_jobs_fail_again_at_a_quiet_destination(it):
-    it.receiver.responder = status(422)
-    await it.start({"failing_after_s": 0.1})
-    await it.insert(2)
-    await it.until("SELECT count(*) = 2 FROM outbox.attempt")
-    it.receiver.responder = accept
-    await it.insert()
-    await it.until("SELECT count(*) = 1 FROM outbox.last_delivery WHERE destination = 'shop'")
-    await it.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
-    it.receiver.responder = status(422)
+async def two_bad_jobs_fail_again_at_a_quiet_destination(harness):
+    harness.receiver.responder = status(422)
+    await harness.start({"failing_after_s": 0.1})
+    await harness.insert(2)
+    await harness.until("SELECT count(*) = 2 FROM outbox.attempt")
+    harness.receiver.responder = accept
+    await harness.insert()
+    await harness.until("SELECT count(*) = 1 FROM outbox.last_delivery WHERE destination = 'shop'")
+    await harness.sql(f"UPDATE outbox.attempt SET failed_at = {LONG_AGO}")
+    harness.receiver.responder = status(422)
     # Restart after each round. A stopping replica reports its attempts, and the new replica can learn about the earlier
     # successful delivery only from the database.
     for attempts in (4, 6):
-        await it.sql("UPDATE outbox.job SET run_at = now() WHERE status = 'pending'")
-        await it.until(f"SELECT count(*) = {attempts} FROM outbox.attempt")
-        await it.restart()
+        await harness.sql("UPDATE outbox.job SET run_at = now() WHERE status = 'pending'")
+        await harness.until(f"SELECT count(*) = {attempts} FROM outbox.attempt")
+        await harness.restart()
     finding = yield
-    assert await it.sql("SELECT failing_since FROM outbox.destination") == [(None,)]
-    it.receiver.responder = accept
-    await it.apply(finding, "job show", "job retry")
-    await it.until(ALL_DONE)
+    assert await harness.sql("SELECT failing_since FROM outbox.destination") == [(None,)]
+    harness.receiver.responder = accept
+    await harness.apply(finding, "job show", "job retry")
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "jobs_failing")
-async def one_topic_fails_while_others_arrive(it):
+async def one_topic_fails_while_others_arrive(harness):
     async def respond(arrival):
         return web.Response(status=500 if arrival.headers["Relay-Topic"] == "order.broken" else 204)
 
-    it.receiver.responder = respond
-    await it.start()
-    await it.insert(12, topic="'order.broken'")
-    await it.until("SELECT count(*) >= 12 FROM outbox.attempt")
-    await it.sql("UPDATE outbox.job SET run_at = now() WHERE id <= 10")
-    await it.insert()
+    harness.receiver.responder = respond
+    await harness.start()
+    await harness.insert(12, topic="'order.broken'")
+    await harness.until("SELECT count(*) >= 12 FROM outbox.attempt")
+    await harness.sql("UPDATE outbox.job SET run_at = now() WHERE id <= 10")
+    await harness.insert()
     finding = yield
     assert finding["cause"].startswith("jobs with the topic order.broken are failing")
-    it.receiver.responder = accept
-    await it.apply(finding, "job show", "job retry")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "job show", "job retry")
+    await harness.until(ALL_DONE)
 
 
 @scenario("dead", "dead_letters")
-async def dead_letter_blocks_its_entity(it):
-    it.receiver.responder = refusing("poison", 422)
-    await it.start({"permanent_statuses": [422]})
-    await it.insert(entity_key="'a'", idempotency_key="'poison'")
-    await it.insert(entity_key="'a'")
-    await it.until(FAILED)
-    await it.insert()
+async def dead_letter_blocks_its_entity(harness):
+    harness.receiver.responder = refusing("poison", 422)
+    await harness.start({"permanent_statuses": [422]})
+    await harness.insert(entity_key="'a'", idempotency_key="'poison'")
+    await harness.insert(entity_key="'a'")
+    await harness.until(FAILED)
+    await harness.insert()
     finding = yield
     assert finding["cause"].startswith("1 dead letter, blocking 1 entity (job 1: 422 ")
-    it.receiver.responder = accept
-    await it.apply(finding, "dead redrive")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "dead redrive")
+    await harness.until(ALL_DONE)
 
 
 @scenario("dead", "dead_letters", "destination_failing")
-async def only_job_is_dead_and_is_given_up(it):
-    it.receiver.responder = status(500)
-    await it.start({"retry": {"max_attempts": 1}})
-    await it.insert()
-    await it.apply((yield), "dead discard")
+async def only_job_is_dead_and_is_given_up(harness):
+    harness.receiver.responder = status(500)
+    await harness.start({"retry": {"max_attempts": 1}})
+    await harness.insert()
+    await harness.apply((yield), "dead discard")
 
 
 @scenario(None, "answers_are_web_pages")
-async def a_start_page_takes_the_place_of_the_receiver(it):
+async def a_start_page_takes_the_place_of_the_receiver(harness):
     async def page(_arrival):
         return web.Response(text="<!doctype html>")
 
-    await it.start()
-    await it.insert()
-    await it.until(ALL_DONE)
-    it.receiver.responder = page
-    await it.insert(3)
+    await harness.start()
+    await harness.insert()
+    await harness.until(ALL_DONE)
+    harness.receiver.responder = page
+    await harness.insert(3)
     finding = yield
-    it.receiver.responder = accept
-    await it.apply(finding, "ping", "replay")
-    await it.receiver.wait_until(
+    harness.receiver.responder = accept
+    await harness.apply(finding, "ping", "replay")
+    await harness.receiver.wait_until(
         lambda arrivals: {each.sequence for each in arrivals if each.status == 204} >= {2, 3, 4}
     )
 
 
 @scenario("discarded", "jobs_expired")
-async def jobs_expire_behind_a_rate_limit(it):
-    await it.start({"max_age_s": 1, "rate_per_s": 0.001})
-    await it.insert(5)
-    await it.until(ALL_DONE)
+async def jobs_expire_behind_a_rate_limit(harness):
+    await harness.start({"max_age_s": 1, "rate_per_s": 0.001})
+    await harness.insert(5)
+    await harness.until(ALL_DONE)
     assert "`max_age_s`" in (yield)["remedy"]
-    await it.sql("UPDATE outbox.traffic SET at = at - interval '1 h' WHERE step = 'minute'")
+    await harness.sql("UPDATE outbox.traffic SET at = at - interval '1 h' WHERE step = 'minute'")
 
 
 @scenario("pending", "destination_failing", modes=("several",))
-async def another_database_has_got_a_long_retry_after(it):
-    it.receiver.responder = status(429, **{"Retry-After": "3000"})
-    await it.start()
-    await run(it.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
-    await it.receiver.wait_for(1)
-    await it.shows("destination_failing", of_one=False)
-    await it.succeeds("job", "cancel", "1", "--database", "south")
-    await it.insert()
+async def another_database_has_got_a_long_retry_after(harness):
+    harness.receiver.responder = status(429, **{"Retry-After": "3000"})
+    await harness.start()
+    await run(harness.dsns["south"], "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
+    await harness.receiver.wait_for(1)
+    await harness.shows("destination_failing", of_one=False)
+    await harness.succeeds("job", "cancel", "1", "--database", "south")
+    await harness.insert()
     finding = yield
     assert "Retry-After" in finding["cause"]
-    it.receiver.responder = accept
-    await it.apply(finding, "resume")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "resume")
+    await harness.until(ALL_DONE)
 
 
 @scenario("running", "replica_failing", modes=AWAKE)
-async def outcomes_cannot_be_written(it):
-    await it.start()
-    await it.sql(
+async def outcomes_cannot_be_written(harness):
+    await harness.start()
+    await harness.sql(
         "CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE insufficient_privilege; END';"
         "CREATE TRIGGER audit AFTER UPDATE ON outbox.job FOR EACH ROW WHEN (NEW.status = 'done')"
         " EXECUTE FUNCTION audit()"
     )
-    await it.insert()
+    await harness.insert()
     assert "the settle loop keeps failing (insufficient_privilege)" in (yield)["cause"]
-    await it.sql("DROP TRIGGER audit ON outbox.job")
-    await it.until(ALL_DONE)
+    await harness.sql("DROP TRIGGER audit ON outbox.job")
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "destination_paused")
-async def receiver_returns_410(it):
-    it.receiver.responder = status(410)
-    await it.start({"retry": {"base_s": 0.05}})
-    await it.insert()
+async def receiver_returns_410(harness):
+    harness.receiver.responder = status(410)
+    await harness.start({"retry": {"base_s": 0.05}})
+    await harness.insert()
     finding = yield
-    it.receiver.responder = accept
-    await it.apply(finding, "resume")
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.apply(finding, "resume")
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "jobs_overdue")
-async def rate_limit_is_too_low(it):
-    it.installation.heartbeat_s = 0.5
-    await it.start({"rate_per_s": 0.001})
-    await it.insert(5, created_at=LONG_AGO)
+async def rate_limit_is_too_low(harness):
+    harness.installation.heartbeat_s = 0.5
+    await harness.start({"rate_per_s": 0.001})
+    await harness.insert(5, created_at=LONG_AGO)
     # The jobs are overdue immediately. However, the remedy mentions the rate limit only after the first job has used
     # the only token, and either a heartbeat has reported that or the database has gone back to sleep.
-    await it.until("SELECT bool_or(status = 'done') FROM outbox.job")
-    if it.mode != "sleeping":
-        await it.until("""SELECT bool_or(state @? '$.*.limit') FROM outbox.replica""")
+    await harness.until("SELECT bool_or(status = 'done') FROM outbox.job")
+    if harness.mode != "sleeping":
+        await harness.until("""SELECT bool_or(state @? '$.*.limit') FROM outbox.replica""")
     finding = yield
     assert "limit" in finding["remedy"]
-    it.configure()
-    await it.until(ALL_DONE)
+    harness.configure()
+    await harness.until(ALL_DONE)
 
 
 @scenario("running", "jobs_overdue", modes=AWAKE)
-async def lease_has_expired_and_its_row_is_locked(it):
-    await it.prepare()
-    await it.insert()
-    await it.sql(f"UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'gone', locked_until = {LONG_AGO}")
-    other = await it.stack.enter_async_context(connected(it.dsn))
+async def lease_has_expired_and_its_row_is_locked(harness):
+    await harness.prepare()
+    await harness.insert()
+    await harness.sql(
+        f"UPDATE outbox.job SET status = 'running', claims = 1, locked_by = 'gone', locked_until = {LONG_AGO}"
+    )
+    other = await harness.stack.enter_async_context(connected(harness.dsn))
     await other.execute("BEGIN; SELECT FROM outbox.job FOR UPDATE")
-    await it.restart()
+    await harness.restart()
     assert "end the transaction" in (yield)["remedy"]
     await other.execute("ROLLBACK")
-    await it.until(ALL_DONE)
+    await harness.until(ALL_DONE)
 
 
 @scenario("unrouted", "jobs_unrouted")
-async def nobody_subscribes(it):
-    await it.start()
-    await it.insert(topic="'invoice.sent'")
+async def nobody_subscribes(harness):
+    await harness.start()
+    await harness.insert(topic="'invoice.sent'")
     finding = yield
     assert finding["cause"] == "1 unrouted job, the first with the topic invoice.sent"
-    it.configure({"topics": ["order.*", "invoice.sent"]})
-    await it.apply(finding, "sync", "route")
-    await it.until(ALL_DONE)
+    harness.configure({"topics": ["order.*", "invoice.sent"]})
+    await harness.apply(finding, "sync", "route")
+    await harness.until(ALL_DONE)
 
 
 @scenario(None, "timers_overdue", modes=AWAKE)
-async def open_transaction_locks_a_due_timer(it):
-    await it.prepare()
-    await it.sql(f"{TIMER}; UPDATE outbox.timer SET run_at = {LONG_AGO}")
-    other = await it.stack.enter_async_context(connected(it.dsn))
+async def open_transaction_locks_a_due_timer(harness):
+    await harness.prepare()
+    await harness.sql(f"{TIMER}; UPDATE outbox.timer SET run_at = {LONG_AGO}")
+    other = await harness.stack.enter_async_context(connected(harness.dsn))
     await other.execute("BEGIN; SELECT outbox.unschedule('order.reminder', 'order-42')")
-    await it.restart()
+    await harness.restart()
     finding = yield
     assert "end the transaction" in finding["remedy"]
-    await it.apply(finding, "timer list")
+    await harness.apply(finding, "timer list")
     await other.execute("ROLLBACK")
-    await it.receiver.wait_for(1)
+    await harness.receiver.wait_for(1)
 
 
 @scenario(None, "timers_set_aside")
-async def constraint_refuses_the_job_of_a_timer_and_is_dropped(it):
-    await it.start()
-    await it.sql(f"{NO_REMINDER}; {TIMER}")
+async def constraint_refuses_the_job_of_a_timer_and_is_dropped(harness):
+    await harness.start()
+    await harness.sql(f"{NO_REMINDER}; {TIMER}")
     finding = yield
     assert ("order.reminder" in finding["cause"], "no_reminder" in finding["cause"]) == (True, True)
-    await it.sql("ALTER TABLE outbox.job DROP CONSTRAINT no_reminder")
-    await it.sql(*re.findall(r"`(UPDATE [^`]+)`", finding["remedy"]))
-    await it.receiver.wait_for(1)
+    await harness.sql("ALTER TABLE outbox.job DROP CONSTRAINT no_reminder")
+    await harness.sql(*re.findall(r"`(UPDATE [^`]+)`", finding["remedy"]))
+    await harness.receiver.wait_for(1)
 
 
 @scenario(None, "timers_set_aside", modes=("several",))
-async def timer_that_was_set_aside_is_given_up(it):
-    await it.start()
-    await it.sql(f"{NO_REMINDER}; {TIMER}")
-    await it.apply((yield), "timer list", "timer cancel")
+async def timer_that_was_set_aside_is_given_up(harness):
+    await harness.start()
+    await harness.sql(f"{NO_REMINDER}; {TIMER}")
+    await harness.apply((yield), "timer list", "timer cancel")
 
 
 @scenario("pending", "jobs_orphaned")
-async def producer_misspells_the_destination(it):
-    await it.start()
-    await it.insert(destination="'shpo'")
-    await it.apply((yield), "job cancel")
+async def producer_misspells_the_destination(harness):
+    await harness.start()
+    await harness.insert(destination="'shpo'")
+    await harness.apply((yield), "job cancel")
 
 
 @scenario(None, "destination_unregistered")
-async def destination_is_added_without_a_sync(it):
-    await it.start()
-    it.configure(others={"audit": {"url": it.receiver.url(), "topics": ["*"]}})
+async def destination_is_added_without_a_sync(harness):
+    await harness.start()
+    harness.configure(others={"audit": {"url": harness.receiver.url(), "topics": ["*"]}})
     finding = yield
     assert finding["subject"] == "audit"
-    await it.apply(finding, "sync")
-    await it.succeeds("sync")  # for the second database
+    await harness.apply(finding, "sync")
+    await harness.succeeds("sync")  # for the second database
 
 
 @scenario(None, "destination_unregistered")
-async def topic_is_added_without_a_sync(it):
-    await it.start()
-    await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
-    it.configure({"topics": ["order.*", "invoice.sent"]})
+async def topic_is_added_without_a_sync(harness):
+    await harness.start()
+    await harness.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
+    harness.configure({"topics": ["order.*", "invoice.sent"]})
     finding = yield
     assert "invoice.sent" in finding["cause"]
-    await it.apply(finding, "sync")
+    await harness.apply(finding, "sync")
 
 
 @scenario(None, "destination_unregistered", modes=AWAKE)
-async def another_service_syncs_a_destination_of_the_same_name(it):
-    await it.start()
-    await it.sql(f"UPDATE outbox.destination SET topics = '{{invoice.*}}', generation = 7, registered_at = {LONG_AGO}")
-    it.configure({"deadline_s": 9})  # a reload checks the registry immediately, instead of within a minute
+async def another_service_syncs_a_destination_of_the_same_name(harness):
+    await harness.start()
+    await harness.sql(
+        f"UPDATE outbox.destination SET topics = '{{invoice.*}}', generation = 7, registered_at = {LONG_AGO}"
+    )
+    harness.configure({"deadline_s": 9})  # a reload checks the registry immediately, instead of within a minute
     finding = yield
     assert ("order.*" in finding["cause"], "at least 7" in finding["remedy"]) == (True, True)
-    it.configure(registry={"generation": 7})
-    await it.apply(finding, "sync")
+    harness.configure(registry={"generation": 7})
+    await harness.apply(finding, "sync")
 
 
 @scenario("pending", "destination_unserved", checked=1)
-async def destination_is_removed_without_being_retired(it):
-    await it.prepare(others={"audit": {"url": it.receiver.url(), "topics": ["audit.*"]}})
-    await it.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
-    it.configure()
-    await it.restart()
-    await it.apply((yield), "sync --retire")
-    await it.succeeds("sync", "--retire", "audit")  # for the second database
+async def destination_is_removed_without_being_retired(harness):
+    await harness.prepare(others={"audit": {"url": harness.receiver.url(), "topics": ["audit.*"]}})
+    await harness.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
+    harness.configure()
+    await harness.restart()
+    await harness.apply((yield), "sync --retire")
+    await harness.succeeds("sync", "--retire", "audit")  # for the second database
 
 
 @scenario("pending", "no_replica")
-async def no_replica_runs(it):
-    await it.prepare()
-    await it.insert()
+async def no_replica_runs(harness):
+    await harness.prepare()
+    await harness.insert()
     assert "`relay run`" in (yield)["remedy"]
-    await it.restart()
-    await it.until(ALL_DONE)
+    await harness.restart()
+    await harness.until(ALL_DONE)
 
 
 @scenario(None, "capture_broken", checked=1)
-async def trigger_of_a_capture_is_disabled(it):
-    await it.start()
-    await it.sql(f"{TABLE}; ALTER TABLE orders DISABLE TRIGGER USER; INSERT INTO orders VALUES ('missed')")
+async def trigger_of_a_capture_is_disabled(harness):
+    await harness.start()
+    await harness.sql(f"{TABLE}; ALTER TABLE orders DISABLE TRIGGER USER; INSERT INTO orders VALUES ('missed')")
     finding = yield
     assert finding["subject"] == "public.orders"
-    await it.sql("SELECT outbox.capture('orders', topic => 'order')")
-    await it.apply(finding, "capture snapshot")
-    await it.receiver.wait_for(1)
+    await harness.sql("SELECT outbox.capture('orders', topic => 'order')")
+    await harness.apply(finding, "capture snapshot")
+    await harness.receiver.wait_for(1)
 
 
 @scenario(None, "capture_broken", checked=1)
-async def captured_table_is_swapped_for_another(it):
-    await it.start()
-    await it.sql(f"""{TABLE}; CREATE TABLE fresh (LIKE orders INCLUDING ALL); ALTER TABLE orders RENAME TO retired;
+async def captured_table_is_swapped_for_another(harness):
+    await harness.start()
+    await harness.sql(f"""{TABLE}; CREATE TABLE fresh (LIKE orders INCLUDING ALL); ALTER TABLE orders RENAME TO retired;
                      ALTER TABLE fresh RENAME TO orders; INSERT INTO orders VALUES ('missed')""")
     finding = yield
-    await it.apply(finding, "capture remove")
-    await it.sql("SELECT outbox.capture('orders', topic => 'order')")
-    await it.apply(finding, "capture snapshot")
-    await it.receiver.wait_for(1)
+    await harness.apply(finding, "capture remove")
+    await harness.sql("SELECT outbox.capture('orders', topic => 'order')")
+    await harness.apply(finding, "capture snapshot")
+    await harness.receiver.wait_for(1)
 
 
 @scenario("pending", "capture_rows_unusable")
-async def tenant_of_a_captured_row_is_empty(it):
-    await it.start()
-    await it.sql(TABLE.replace("'order'", "'order', columns => '{id}', tenant => 'note'"))
-    await it.sql("INSERT INTO orders VALUES ('nobody', '')")
-    await it.apply((yield), "job list", "job cancel")
+async def tenant_of_a_captured_row_is_empty(harness):
+    await harness.start()
+    await harness.sql(TABLE.replace("'order'", "'order', columns => '{id}', tenant => 'note'"))
+    await harness.sql("INSERT INTO orders VALUES ('nobody', '')")
+    await harness.apply((yield), "job list", "job cancel")
 
 
 @scenario(None, "capture_truncated")
-async def synced_table_is_truncated(it):
+async def synced_table_is_truncated(harness):
     index = set()
 
     async def store(arrival):
         index.add(arrival.path.rpartition("/")[2])
         return web.Response(status=204)
 
-    it.receiver.responder = store
+    harness.receiver.responder = store
     methods = {"order.*": "PUT", "order.deleted": "DELETE"}
-    await it.start({"requests": {topic: {"method": each, "path": "/{entity_id}"} for topic, each in methods.items()}})
-    await it.sql(f"{TABLE}; INSERT INTO orders VALUES ('stale'); TRUNCATE orders; INSERT INTO orders VALUES ('live')")
+    await harness.start(
+        {"requests": {topic: {"method": each, "path": "/{entity_id}"} for topic, each in methods.items()}}
+    )
+    await harness.sql(
+        f"{TABLE}; INSERT INTO orders VALUES ('stale'); TRUNCATE orders; INSERT INTO orders VALUES ('live')"
+    )
     finding = yield
-    await it.until(ALL_DONE)
+    await harness.until(ALL_DONE)
     assert (finding["subject"], index) == ("public.orders", {"stale", "live"})
     index.clear()
-    await it.apply(finding, "capture snapshot", "capture dismiss")
-    await it.until(ALL_DONE)
+    await harness.apply(finding, "capture snapshot", "capture dismiss")
+    await harness.until(ALL_DONE)
     assert index == {"live"}
 
 
 @scenario(None, "configuration_refused")
-async def changed_configuration_is_invalid(it):
-    await it.start()
-    it.file.write_text(it.file.read_text().replace('"topics"', '"topic"'))
-    await it.replica.event("configuration_refused")
+async def changed_configuration_is_invalid(harness):
+    await harness.start()
+    harness.file.write_text(harness.file.read_text().replace('"topics"', '"topic"'))
+    await harness.replica.event("configuration_refused")
     assert "on one-" in (yield)["cause"]
-    it.configure()
+    harness.configure()
 
 
 @scenario("pending", "tables_unusable", modes=AWAKE, checked=1)
-async def rule_rewrites_the_statements_of_the_relay(it):
-    await it.start()
+async def rule_rewrites_the_statements_of_the_relay(harness):
+    await harness.start()
     # Wait until the database is served. A replica would not start serving it once the rule exists.
-    await it.shows()
-    await it.sql("CREATE RULE keep AS ON DELETE TO outbox.attempt DO INSTEAD NOTHING")
-    await it.sql((yield)["remedy"])
+    await harness.shows()
+    await harness.sql("CREATE RULE keep AS ON DELETE TO outbox.attempt DO INSTEAD NOTHING")
+    await harness.sql((yield)["remedy"])
 
 
 @scenario("pending", "replicas_disagree", modes=AWAKE)
-async def second_fleet_has_another_url(it):
-    await it.start()
-    async with connected(it.dsn) as connection:
+async def second_fleet_has_another_url(harness):
+    await harness.start()
+    async with connected(harness.dsn) as connection:
         await add_mismatched_replicas(connection, "shop")
-    await it.stack.enter_async_context(keep_replicas_alive(it.dsn))
+    await harness.stack.enter_async_context(keep_replicas_alive(harness.dsn))
     assert "stop any stray replicas" in (yield)["remedy"]
-    await it.sql("DELETE FROM outbox.replica WHERE name IN ('here', 'there')")
+    await harness.sql("DELETE FROM outbox.replica WHERE name IN ('here', 'there')")
 
 
 @scenario("pending", "vacuum_held_back", modes=("single",))
-async def transaction_is_forgotten(it):
-    await it.start()
-    other = await it.stack.enter_async_context(connected(it.dsn))
+async def transaction_is_forgotten(harness):
+    await harness.start()
+    other = await harness.stack.enter_async_context(connected(harness.dsn))
     await other.execute("BEGIN; SELECT pg_current_xact_id()")
     # Disable autovacuum, because an open transaction does not stop it from removing rolled-back rows.
-    await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
-    await it.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
-    await it.sql((yield)["remedy"].partition("run ")[2])
+    await execute(harness.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
+    await harness.sql("DO $$ BEGIN FOR n IN 0..100000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$")
+    await harness.sql((yield)["remedy"].partition("run ")[2])
     await other.close()
-    await execute(it.dsn, "ALTER TABLE outbox.job RESET (autovacuum_enabled)", "VACUUM outbox.job")
+    await execute(harness.dsn, "ALTER TABLE outbox.job RESET (autovacuum_enabled)", "VACUUM outbox.job")
 
 
 @scenario(None, "database_read_only")
-async def database_is_read_only_by_default(it):
-    await it.start()
-    await it.sql(f"ALTER DATABASE {dbname(it.dsn)} SET default_transaction_read_only = on")
+async def database_is_read_only_by_default(harness):
+    await harness.start()
+    await harness.sql(f"ALTER DATABASE {dbname(harness.dsn)} SET default_transaction_read_only = on")
     yield
-    [statement] = re.findall(r"run (ALTER DATABASE [^(]+)", (await it.command("check")).output)
-    await execute(it.dsn, "SET default_transaction_read_only = off", statement)
+    [statement] = re.findall(r"run (ALTER DATABASE [^(]+)", (await harness.command("check")).output)
+    await execute(harness.dsn, "SET default_transaction_read_only = off", statement)
 
 
 @scenario("pending", "table_aged")
-async def autovacuum_is_off(it):
-    await execute(it.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
-    await it.start()
-    await execute(it.dsn, *re.findall(r"run `([^`]+)`", (yield)["remedy"]))
+async def autovacuum_is_off(harness):
+    await execute(harness.dsn, AUTOVACUUM_OFF, *DEAD_ROWS)
+    await harness.start()
+    await execute(harness.dsn, *re.findall(r"run `([^`]+)`", (yield)["remedy"]))
 
 
 # Endpoints
 
 
-async def with_endpoints(it, tenants, url, **section):
-    it.installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
-    await it.start(endpoints=SECTION | section)
-    await it.sql("SELECT outbox.add_endpoint('t' || n, %s) FROM generate_series(1, %s) n", url, tenants)
+async def with_endpoints(harness, tenants, url, **section):
+    harness.installation.environment |= {"ENDPOINT_KEY": KEY, "OTHER_KEY": OTHER_KEY}
+    await harness.start(endpoints=SECTION | section)
+    await harness.sql("SELECT outbox.add_endpoint('t' || n, %s) FROM generate_series(1, %s) n", url, tenants)
 
 
-async def insert_for_tenants(it, **columns):
-    for (tenant,) in await it.sql("SELECT tenant FROM outbox.endpoint"):
-        await it.insert(topic="'invoice.sent'", tenant=f"'{tenant}'", **columns)
+async def insert_for_tenants(harness, **columns):
+    for (tenant,) in await harness.sql("SELECT tenant FROM outbox.endpoint"):
+        await harness.insert(topic="'invoice.sent'", tenant=f"'{tenant}'", **columns)
 
 
 @scenario("pending", "endpoints_failing")
-async def endpoints_of_many_tenants_fail(it):
-    it.receiver.responder = status(503)
-    await with_endpoints(it, 5, it.receiver.url(), retry={**SECTION["retry"], "base_s": 2, "cap_s": 2})
-    await insert_for_tenants(it)
+async def endpoints_of_many_tenants_fail(harness):
+    harness.receiver.responder = status(503)
+    await with_endpoints(harness, 5, harness.receiver.url(), retry={**SECTION["retry"], "base_s": 2, "cap_s": 2})
+    await insert_for_tenants(harness)
     yield
-    it.receiver.responder = accept
-    await it.until(ALL_DONE)
+    harness.receiver.responder = accept
+    await harness.until(ALL_DONE)
 
 
 @scenario(None, "endpoint_topics_missing")
-async def another_service_replaces_the_topic_catalog(it):
-    await with_endpoints(it, 1, it.receiver.url())
-    other = it.file.with_name("other.yaml")
-    other.write_text(it.file.read_text().replace("invoice.sent", "parcel.sent"))
-    await it.succeeds("--config", str(other), "sync")
-    it.configure({"deadline_s": 9}, endpoints=SECTION)  # a reload checks the topic catalog immediately
-    await it.shows()
-    await it.sql(f"UPDATE outbox.operation SET at = {LONG_AGO}")
+async def another_service_replaces_the_topic_catalog(harness):
+    await with_endpoints(harness, 1, harness.receiver.url())
+    other = harness.file.with_name("other.yaml")
+    other.write_text(harness.file.read_text().replace("invoice.sent", "parcel.sent"))
+    await harness.succeeds("--config", str(other), "sync")
+    harness.configure({"deadline_s": 9}, endpoints=SECTION)  # a reload checks the topic catalog immediately
+    await harness.shows()
+    await harness.sql(f"UPDATE outbox.operation SET at = {LONG_AGO}")
     finding = yield
     assert "(invoice.sent)" in finding["cause"]
-    await it.apply(finding, "sync")
+    await harness.apply(finding, "sync")
 
 
 @scenario("pending", "endpoints_unusable", modes=("single",), checked=1)
-async def key_of_the_endpoints_is_missing(it):
-    await with_endpoints(it, 1, it.receiver.url())
-    await it.until("SELECT bool_and(key_id IS NOT NULL) FROM outbox.endpoint")
-    it.configure(endpoints=SECTION | {"keys": [{"env": "OTHER_KEY"}]})
-    await it.restart()
-    await insert_for_tenants(it)
+async def key_of_the_endpoints_is_missing(harness):
+    await with_endpoints(harness, 1, harness.receiver.url())
+    await harness.until("SELECT bool_and(key_id IS NOT NULL) FROM outbox.endpoint")
+    harness.configure(endpoints=SECTION | {"keys": [{"env": "OTHER_KEY"}]})
+    await harness.restart()
+    await insert_for_tenants(harness)
     assert "endpoints.keys" in (yield)["remedy"]
-    it.configure(endpoints=SECTION)
-    await it.restart()
-    await it.until(ALL_DONE)
+    harness.configure(endpoints=SECTION)
+    await harness.restart()
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "endpoints_overdue", modes=("single",), checked=1)
-async def replicas_lack_the_section_endpoints(it):
-    await with_endpoints(it, 1, it.receiver.url())
-    it.configure()
-    await it.restart()
-    await insert_for_tenants(it, created_at=LONG_AGO)
-    await it.sql(f"UPDATE outbox.job SET run_at = {LONG_AGO}")
+async def replicas_lack_the_section_endpoints(harness):
+    await with_endpoints(harness, 1, harness.receiver.url())
+    harness.configure()
+    await harness.restart()
+    await insert_for_tenants(harness, created_at=LONG_AGO)
+    await harness.sql(f"UPDATE outbox.job SET run_at = {LONG_AGO}")
     yield
-    it.configure(endpoints=SECTION)
-    await it.restart()
-    await it.until(ALL_DONE)
+    harness.configure(endpoints=SECTION)
+    await harness.restart()
+    await harness.until(ALL_DONE)
 
 
 @scenario("pending", "proxy_down", modes=("single",))
-async def proxy_of_the_endpoints_is_down(it):
-    proxy, site = await it.stack.enter_async_context(ConnectProxy()), await it.stack.enter_async_context(Receiver())
-    it.installation.environment["PROXY"] = proxy.url
-    await with_endpoints(it, 1, it.receiver.url(), proxy={"env": "PROXY"}, proxy_test_url=site.url("/test"))
+async def proxy_of_the_endpoints_is_down(harness):
+    proxy, site = (
+        await harness.stack.enter_async_context(ConnectProxy()),
+        await harness.stack.enter_async_context(Receiver()),
+    )
+    harness.installation.environment["PROXY"] = proxy.url
+    await with_endpoints(harness, 1, harness.receiver.url(), proxy={"env": "PROXY"}, proxy_test_url=site.url("/test"))
     await proxy.fail("refused")
-    await insert_for_tenants(it)
+    await insert_for_tenants(harness)
     yield
     await proxy.work()
-    await it.until(ALL_DONE)
+    await harness.until(ALL_DONE)
 
 
 # Several databases
 
 
-async def with_list(it):
-    control = ControlDatabase(it.several("control")["control"])
+async def with_list(harness):
+    control = ControlDatabase(harness.several("control")["control"])
     await control.create()
-    await control.add("west", it.several("west")["west"])
-    it.listed = control.section["listed"]
-    await it.start()
+    await control.add("west", harness.several("west")["west"])
+    harness.listed = control.section["listed"]
+    await harness.start()
     return control
 
 
 # A sleeping database records an error in the database list only after 5 minutes.
 @scenario(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE, checked=7)
-async def list_cannot_be_read(it):
-    control = await with_list(it)
-    await it.shows()
+async def list_cannot_be_read(harness):
+    control = await with_list(harness)
+    await harness.shows()
     await run(control.dsn, "ALTER TABLE tenants RENAME TO customers")
     assert "cannot be read" in (yield)["cause"]
     await run(control.dsn, "ALTER TABLE customers RENAME TO tenants")
 
 
 @scenario(None, "database_list_faulty", modes=SEVERAL, of_one=AWAKE)
-async def list_is_empty(it):
-    control = await with_list(it)
-    await it.shows()
+async def list_is_empty(harness):
+    control = await with_list(harness)
+    await harness.shows()
     [row] = await run(control.dsn, "DELETE FROM tenants RETURNING name, dbname")
     assert "returns no database" in (yield)["cause"]
     await run(control.dsn, "INSERT INTO tenants (name, dbname) VALUES (%s, %s)", *row)
 
 
 @scenario("pending", "database_unavailable", modes=SEVERAL, of_one=(), checked=7)
-async def listed_database_does_not_exist(it):
-    control = await with_list(it)
+async def listed_database_does_not_exist(harness):
+    control = await with_list(harness)
     await control.add("east", "dbname=gone")
     assert (yield)["subject"] == "east"
     await control.remove("east")
 
 
 @scenario("pending", "database_duplicate", modes=SEVERAL, of_one=())
-async def database_is_listed_twice(it):
-    control = await with_list(it)
-    await it.insert()
-    await it.shows()
-    await control.add("again", it.dsn)
+async def database_is_listed_twice(harness):
+    control = await with_list(harness)
+    await harness.insert()
+    await harness.shows()
+    await control.add("again", harness.dsn)
     assert (yield)["subject"] == "again"
     await control.remove("again")
 
 
 @scenario("pending", "database_copy", modes=SEVERAL, of_one=())
-async def copy_is_listed_whose_jobs_have_random_keys(it):
-    await it.prepare({"retry": SLOW_RETRY})
-    await it.insert(100)
-    copy, server = f"{dbname(it.dsn)}_copy", it.dsns["south"]
-    await run(server, f'CREATE DATABASE "{copy}" TEMPLATE "{dbname(it.dsn)}"')
-    it.stack.push_async_callback(run, server, f'DROP DATABASE "{copy}" WITH (FORCE)')
+async def copy_is_listed_whose_jobs_have_random_keys(harness):
+    await harness.prepare({"retry": SLOW_RETRY})
+    await harness.insert(100)
+    copy, server = f"{dbname(harness.dsn)}_copy", harness.dsns["south"]
+    await run(server, f'CREATE DATABASE "{copy}" TEMPLATE "{dbname(harness.dsn)}"')
+    harness.stack.push_async_callback(run, server, f'DROP DATABASE "{copy}" WITH (FORCE)')
     # Make both the newest and the oldest jobs differ between the original and the copy.
-    await it.insert(50)
-    await it.sql("DELETE FROM outbox.job WHERE id <= 20")
-    control = await with_list(it)
+    await harness.insert(50)
+    await harness.sql("DELETE FROM outbox.job WHERE id <= 20")
+    control = await with_list(harness)
     await control.add("staging", f"dbname={copy}")
     assert (yield)["cause"].startswith("north, staging have the same jobs")
     await control.remove("staging")

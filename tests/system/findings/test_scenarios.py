@@ -22,14 +22,14 @@ def cases():
 
 
 @pytest.mark.parametrize(("name", "mode"), cases())
-async def test_finding_is_reported_everywhere_until_its_remedy_is_applied(it, name):
+async def test_finding_is_reported_everywhere_until_its_remedy_is_applied(harness, name):
     way = SCENARIOS[name]
-    steps = way.steps(it)
+    steps = way.steps(harness)
     await anext(steps)
 
-    finding = await it.shows(*way.codes, of_one=it.mode in way.of_one)
-    assert it.checked == way.checked
+    finding = await harness.shows(*way.codes, of_one=harness.mode in way.of_one)
+    assert harness.checked == way.checked
 
     with pytest.raises(StopAsyncIteration):
         await steps.asend(finding)
-    await it.shows()
+    await harness.shows()

@@ -11,7 +11,7 @@ from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 
 
 @pytest.fixture(scope="module")
-async def own(template):
+async def dedicated_server(template):
     """A dedicated server with `max_connections = 100`, and a migrated database named like the `template` fixture."""
     options = {**OPTIONS, "max_connections": "100", "superuser_reserved_connections": "0"}
     with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:

@@ -49,13 +49,13 @@ async def start_with_a_duplicate(sleepers, shop, dsn, address, mode):
 @pytest.mark.long
 @pytest.mark.parametrize("mode", long_except(MODES, "awake", "request"))
 async def test_second_name_for_a_database_is_served_once_its_address_points_to_another_server(
-    sleepers, shop, several, address, own, template, mode
+    sleepers, shop, several, address, dedicated_server, template, mode
 ):
     dsn = several("acme")["acme"]
     await start_with_a_duplicate(sleepers, shop, dsn, address, mode)
-    await insert(own.create_database(dbname(dsn), template=template))
+    await insert(dedicated_server.create_database(dbname(dsn), template=template))
 
-    address.to = own.port
+    address.to = dedicated_server.port
     if mode == "request":
         await sleepers.wake("second")
 
@@ -64,13 +64,13 @@ async def test_second_name_for_a_database_is_served_once_its_address_points_to_a
 
 @pytest.mark.long
 async def test_second_name_for_a_database_is_unusable_after_moving_to_an_unmigrated_database(
-    sleepers, shop, several, address, own
+    sleepers, shop, several, address, dedicated_server
 ):
     dsn = several("acme")["acme"]
     replica = await start_with_a_duplicate(sleepers, shop, dsn, address, "awake")
-    own.create_database(dbname(dsn))
+    dedicated_server.create_database(dbname(dsn))
 
-    address.to = own.port
+    address.to = dedicated_server.port
 
     await replica.event("database_unserved", database="second", state="unusable")
     assert (await sleepers.metrics()).value(LOOKED, database="second") > 0

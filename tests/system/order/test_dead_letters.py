@@ -13,7 +13,7 @@ from relay.errors import RelayError
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import Jobs as Operator
+from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.rules.requests.headers import build_headers
 from tests.support.engine.gate import Gate
 from tests.support.engine.jobs import Jobs, claim, dead, done, webhook
@@ -142,7 +142,7 @@ async def test_canceling_a_job_unblocks_its_lane_in_the_same_transaction(
         await redrive(await open_database(), head)
     if state == "scheduled":
         await jobs.change(head, "run_at = now() + interval '1 h'")
-    operator = Operator(await open_database("operator"), actor="ada")
+    operator = SingleJobs(await open_database("operator"), actor="ada")
     assert (await operator.cancel(head, "withdrawn")).was == ("dead" if state == "dead" else "pending")
     assert await jobs.statuses(head, *followers) == ["discarded", "pending", "blocked"]
     both = "SELECT count(DISTINCT xmin::text) FROM outbox.job WHERE id <= %s"
@@ -155,5 +155,5 @@ async def test_running_job_cannot_be_canceled(store: Store, jobs: Jobs, open_dat
     head, second = await jobs.add_many(2, "e")
     [running] = await claim(store)
     with pytest.raises(RelayError, match=f"job {head} is running"):
-        await Operator(await open_database("operator"), actor="ada").cancel(head, None)
+        await SingleJobs(await open_database("operator"), actor="ada").cancel(head, None)
     assert [job.id for job in (await store.settle([done(running, chain=True)])).started] == [second]

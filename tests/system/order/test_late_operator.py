@@ -18,7 +18,7 @@ from relay.engine.lanes.repair import skip_dead_holders
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.jobs.selection import Selection
-from relay.operator.jobs.single import Jobs as Operator
+from relay.operator.jobs.single import Jobs as SingleJobs
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
@@ -42,7 +42,7 @@ class Verb:
 
 async def cancel(database: Database, holder: int) -> object:
     """`relay job cancel ID`."""
-    return await Operator(database, actor="ada").cancel(holder, None)
+    return await SingleJobs(database, actor="ada").cancel(holder, None)
 
 
 async def cancel_many(database: Database, _: int) -> object:

@@ -7,8 +7,7 @@ from relay import __version__
 from tests.support.cases import long_except
 from tests.support.chart.helm import CHART, Helm4
 from tests.support.chart.matrix import MATRIX
-from tools.generators import chart_golden as golden
-from tools.generators import chart_readme as table
+from tools.generators import chart_golden, chart_readme
 from tools.generators.chart_schema import SCHEMA, schema
 
 
@@ -17,15 +16,15 @@ def test_values_schema_matches_the_relay_settings() -> None:
 
 
 def test_readme_values_table_matches_the_comments_in_values_yaml() -> None:
-    assert (CHART / "README.md").read_text() == table.readme(), "run `make generate`"
+    assert (CHART / "README.md").read_text() == chart_readme.readme(), "run `make generate`"
 
 
 def test_every_value_has_a_comment() -> None:
-    assert table.undocumented() == []
+    assert chart_readme.undocumented() == []
 
 
 def test_golden_file_matches_the_rendered_chart() -> None:
-    assert golden.FILE.read_text() == golden.render(), "look at the difference, then run `make generate`"
+    assert chart_golden.FILE.read_text() == chart_golden.render(), "look at the difference, then run `make generate`"
 
 
 def test_chart_version_matches_the_relay_version() -> None:

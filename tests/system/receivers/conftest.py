@@ -121,7 +121,7 @@ def _settings(own: Mapping[str, object], port: int) -> dict[str, object]:
 
 
 @pytest.fixture(name="receivers")
-async def _street(shared: Receivers) -> AsyncIterator[Receivers]:
+async def _checked_receivers(shared: Receivers) -> AsyncIterator[Receivers]:
     """The shared relay and its receivers. After each test, asserts that the relay is still healthy."""
     yield shared
     await shared.assert_healthy()

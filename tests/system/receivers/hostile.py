@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypedDict, Unpack
 
 from tests.support.installation import Replica
-from tests.support.queries import Connection as Database
+from tests.support.queries import Connection as DatabaseConnection
 from tests.support.queries import rows, until, value
 from tests.support.receiver import Connection, Handler, Receiver
 
@@ -71,7 +71,9 @@ class HostileDestination:
 class Receivers:
     """The relay process and its destinations."""
 
-    def __init__(self, replica: Replica, database: Database, destinations: Mapping[str, HostileDestination]) -> None:
+    def __init__(
+        self, replica: Replica, database: DatabaseConnection, destinations: Mapping[str, HostileDestination]
+    ) -> None:
         self.replica = replica
         self.database = database
         self._destinations = dict(destinations)

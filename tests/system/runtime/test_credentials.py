@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from relay.database.connection.login import Connection as Login_Connection
+from relay.database.connection.login import Connection as LoginConnection
 from relay.database.connection.login import Login
 from relay.database.connection.pool import Database
 from relay.errors import ConfigError
@@ -94,11 +94,11 @@ async def test_rejected_login_is_retried_immediately_if_the_password_has_changed
     dsn = rotation.dsn(database)
     passwords = [old, new]
     login = Login(lambda: psycopg.conninfo.make_conninfo(dsn, password=passwords.pop(0)))
-    async with await Login_Connection.connect(login=login):
+    async with await LoginConnection.connect(login=login):
         assert login.auth_error is None
     login = Login(psycopg.conninfo.make_conninfo(dsn, password=old))
     with pytest.raises(errors.InvalidPassword, match="password authentication failed"):
-        await Login_Connection.connect(login=login)
+        await LoginConnection.connect(login=login)
 
 
 async def test_missing_password_file_is_reported_as_an_invalid_password() -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from relay.http.tls_context import slow_tls_warning
-from tests.support import receiver as raw
+from tests.support import receiver as receiver_module
 from tests.support.certificate_authority import CertificateAuthority
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.handshakes import respond_and_close
@@ -37,7 +37,7 @@ class Storm:
         self.port = free_port()
         self.requests = 0
 
-    async def respond(self, connection: raw.Connection) -> None:
+    async def respond(self, connection: receiver_module.Connection) -> None:
         await respond_and_close(connection)
         self.requests += 1
 
@@ -56,7 +56,7 @@ class Storm:
 @pytest.fixture
 async def storm(installation: Installation, connection: Connection, tmp_path: Path) -> AsyncIterator[Storm]:
     authority, storm = CertificateAuthority(tmp_path), Storm()
-    async with raw.raw_receiver(storm.respond, tls=authority.server("127.0.0.1")) as receiver:
+    async with receiver_module.raw_receiver(storm.respond, tls=authority.server("127.0.0.1")) as receiver:
         shop = {"url": f"https://127.0.0.1:{receiver.port}/", "tls": {"ca_file": authority.file}, "max_in_flight": JOBS}
         installation.configure({"shop": {**shop, "connect_timeout_s": 60}}, web={"port": storm.port})
         await connection.execute(

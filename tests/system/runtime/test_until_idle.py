@@ -339,7 +339,7 @@ async def test_run_does_not_wait_for_a_stalled_replay_and_a_later_run_finishes_i
 
 
 @pytest.fixture
-async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], Awaitable[None]]]:
+async def fail_writes(connection: Connection) -> AsyncIterator[Callable[[str, str], Awaitable[None]]]:
     """Yields a function that makes an UPDATE or DELETE of matching jobs fail with a disk-full error."""
     await connection.execute(
         "CREATE FUNCTION public.full_disk() RETURNS trigger LANGUAGE plpgsql"
@@ -365,7 +365,7 @@ async def refuse(connection: Connection) -> AsyncIterator[Callable[[str, str], A
     ],
 )
 async def test_run_exits_with_3_if_a_loop_fails_on_a_full_disk(
-    installation: Installation, connection: Connection, receiver: Receiver, refuse, loop, change, condition
+    installation: Installation, connection: Connection, receiver: Receiver, fail_writes, loop, change, condition
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, log={"level": "error"})
     await connection.execute(INSERT, ("shop", 0, 1))
@@ -373,7 +373,7 @@ async def test_run_exits_with_3_if_a_loop_fails_on_a_full_disk(
         "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() - interval '1 year'"
     )
     await connection.execute(INSERT, ("shop", 0, 1))
-    await refuse(change, condition)
+    await fail_writes(change, condition)
     for limit in ("2s", "8s"):
         done = await installation.command("run", "--until-idle", "--time-limit", limit)
         if f"the {loop} loop" in done.error:

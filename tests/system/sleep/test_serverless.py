@@ -16,17 +16,17 @@ CONNECT_TIMEOUT_S = 2
 
 
 @pytest.fixture(scope="module")
-def own():
+def dedicated_server():
     with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
         yield postgres
 
 
 @pytest.fixture
-async def proxy(own):
-    async with ServerlessProxy(own) as proxy:
+async def proxy(dedicated_server):
+    async with ServerlessProxy(dedicated_server) as proxy:
         yield proxy
-    if own.pid is None:
-        own.start()
+    if dedicated_server.pid is None:
+        dedicated_server.start()
 
 
 @pytest.mark.long
@@ -35,8 +35,10 @@ async def proxy(own):
     [("request", 0), ("visit", 0), ("request", CONNECT_TIMEOUT_S + 1)],
     ids=["request", "visit", "start-outlasts-connect-timeout"],
 )
-async def test_suspended_server_keeps_the_replica_ready_and_causes_no_warning_or_retry(sleepers, own, by, delay_s):
-    dsn = own.create_database(f"{by}_{delay_s}")
+async def test_suspended_server_keeps_the_replica_ready_and_causes_no_warning_or_retry(
+    sleepers, dedicated_server, by, delay_s
+):
+    dsn = dedicated_server.create_database(f"{by}_{delay_s}")
     visit_s = 2 if by == "visit" else NEVER_S
     await sleepers.configure({SINGLE: dsn}, database={"visit_s": visit_s, "connect_timeout_s": CONNECT_TIMEOUT_S})
     await sleepers.start_asleep()
@@ -56,7 +58,7 @@ async def test_suspended_server_keeps_the_replica_ready_and_causes_no_warning_or
     await eventually(suspend)
     if by == "request":
         statuses.add((await sleepers.get("/readyz")).status_code)
-        assert own.pid is None
+        assert dedicated_server.pid is None
         await sleepers.wake(SINGLE)
     await eventually(is_delivered)
     await sleepers.asleep()

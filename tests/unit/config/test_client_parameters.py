@@ -8,7 +8,7 @@ from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict
 
 from relay.config.client_parameters import CLIENT_PARAMETERS, PRISMA_PARAMETERS, RAILS_PARAMETERS, SUPABASE_PARAMETERS
-from relay.config.multidb import section as databases
+from relay.config.multidb import section as multidb_section
 from relay.config.multidb.list_validation import ListedRow
 from relay.testing.database import libpq_dsn
 from tests.support.config_loading import Load, LoadErrors
@@ -77,9 +77,9 @@ def test_client_parameters_are_removed_from_every_connection_string_in_databases
     settings = loaded(MULTIPLE, RELAY_DATABASE_DSN="", U=f"{URL}?schema=public")
     common, listed = settings.database, settings.databases.listed
     sections = [
-        *databases.named_sections(common, settings.databases).values(),
-        databases.control_section(common, listed),
-        *databases.listed_sections(common, listed, [ListedRow("acme", {"dbname": "app"})]).values(),
+        *multidb_section.named_sections(common, settings.databases).values(),
+        multidb_section.control_section(common, listed),
+        *multidb_section.listed_sections(common, listed, [ListedRow("acme", {"dbname": "app"})]).values(),
     ]
     dsns = [dsn for each in sections for dsn in (each.current_dsn(), each.current_listen_dsn())]
     assert [conninfo_to_dict(dsn) for dsn in dsns] == [PLAIN] * 6
@@ -165,5 +165,5 @@ def test_other_parameter_values_leave_prepared_statements_as_configured(loaded: 
 def test_pooler_parameter_applies_only_to_its_own_database(loaded: Load) -> None:
     text = "databases: {named: {north: {dsn: 'postgresql://north?pgbouncer=true'}, south: {dsn: 'postgresql://south'}}}"
     settings = loaded(text, RELAY_DATABASE_DSN="")
-    sections = databases.named_sections(settings.database, settings.databases)
+    sections = multidb_section.named_sections(settings.database, settings.databases)
     assert {name: each.uses_prepared_statements for name, each in sections.items()} == {"north": False, "south": True}

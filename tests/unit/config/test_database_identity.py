@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.config.multidb import section as databases
+from relay.config.multidb import section as multidb_section
 from relay.errors import ConfigError
 from relay.model.database_identity import DatabaseIdentity, IdentityDsn
 
@@ -27,7 +27,7 @@ def test_database_with_its_own_password_does_not_use_the_identity(loaded):
             inside: {dsn: {env: INSIDE}}
     """
     settings = loaded(text, RELAY_DATABASE_DSN="", KEY="host=a sslpassword=x", OWN="x", INSIDE="host=a password=x")
-    found = databases.named_sections(settings.database, settings.databases)
+    found = multidb_section.named_sections(settings.database, settings.databases)
     assert [name for name, each in found.items() if isinstance(each.current_dsn(), IdentityDsn)] == ["plain", "key"]
 
 

@@ -15,7 +15,7 @@ IS_BILLING = {"path": "$.destination", "eq": "billing-eu"}
 
 
 @pytest.fixture
-def warned(loaded):
+def warnings_for(loaded):
     def run(topics, requests, **settings):
         chat = {"url": "https://chat.example/", "signed": False, "topics": topics, "requests": requests, **settings}
         return warnings(loaded(json.dumps({"destinations": {"chat": chat}})))
@@ -28,8 +28,8 @@ def summary(warning):
     return found.groups()
 
 
-def test_the_warning_names_the_setting_the_field_the_topics_and_the_fix(warned):
-    assert warned(["relay.job.*"], {"relay.job.*": COUNT}) == [
+def test_the_warning_names_the_setting_the_field_the_topics_and_the_fix(warnings_for):
+    assert warnings_for(["relay.job.*"], {"relay.job.*": COUNT}) == [
         (
             "destinations.chat.requests.relay.job.*.body requires {$.data.count}, which is missing from "
             "relay.job.delayed, relay.job.recovered events, so they become dead letters: correct the field or give it "
@@ -60,8 +60,8 @@ def test_the_warning_names_the_setting_the_field_the_topics_and_the_fix(warned):
         ("relay.job.*", {**COUNT, "when": IS_BILLING, "otherwise": {}}, "body", "{$.data.count}", INCIDENTS),
     ],
 )
-def test_a_required_field_that_an_event_lacks_is_reported(warned, topic, entry, setting, field, lacking):
-    assert list(map(summary, warned([topic], {topic: entry}))) == [(f"{topic}.{setting}", field, lacking)]
+def test_a_required_field_that_an_event_lacks_is_reported(warnings_for, topic, entry, setting, field, lacking):
+    assert list(map(summary, warnings_for([topic], {topic: entry}))) == [(f"{topic}.{setting}", field, lacking)]
 
 
 @pytest.mark.parametrize(
@@ -77,8 +77,8 @@ def test_a_required_field_that_an_event_lacks_is_reported(warned, topic, entry, 
         (["*"], {"relay.*": COUNT, "relay.switched": COUNT}),
     ],
 )
-def test_template_that_renders_for_every_subscribed_event_does_not_warn(warned, topics, requests):
-    assert [each for each in warned(topics, requests) if " requires " in each] == []
+def test_template_that_renders_for_every_subscribed_event_does_not_warn(warnings_for, topics, requests):
+    assert [each for each in warnings_for(topics, requests) if " requires " in each] == []
 
 
 @pytest.mark.parametrize("guard", ["filter", "when"])
@@ -94,19 +94,19 @@ def test_template_that_renders_for_every_subscribed_event_does_not_warn(warned, 
         ("relay.operation", IS_BILLING, "{entity_key}"),
     ],
 )
-def test_no_warning_if_a_condition_excludes_events_that_lack_the_field(warned, guard, topic, condition, field):
+def test_no_warning_if_a_condition_excludes_events_that_lack_the_field(warnings_for, guard, topic, condition, field):
     entry = {"body": [field]}
     if guard == "filter":
-        assert warned([topic], {topic: entry}, filter=condition) == []
+        assert warnings_for([topic], {topic: entry}, filter=condition) == []
     else:
-        assert warned([topic], {topic: {**entry, "when": condition, "otherwise": {}}}) == []
+        assert warnings_for([topic], {topic: {**entry, "when": condition, "otherwise": {}}}) == []
 
 
-def test_warning_remains_if_the_filter_admits_events_that_lack_the_field(warned):
-    [warning] = warned(["relay.job.*"], {"relay.job.*": COUNT}, filter=IS_BILLING)
+def test_warning_remains_if_the_filter_admits_events_that_lack_the_field(warnings_for):
+    [warning] = warnings_for(["relay.job.*"], {"relay.job.*": COUNT}, filter=IS_BILLING)
     assert summary(warning)[2] == INCIDENTS
 
 
-def test_a_ping_template_can_read_only_the_type_and_the_destination(warned):
-    [warning] = warned([], {"relay.ping": {"body": ["{$.type}", "{$.destination}", "{$.data}", "{$.id|0}"]}})
+def test_a_ping_template_can_read_only_the_type_and_the_destination(warnings_for):
+    [warning] = warnings_for([], {"relay.ping": {"body": ["{$.type}", "{$.destination}", "{$.data}", "{$.id|0}"]}})
     assert warning.startswith("destinations.chat.requests.relay.ping.body requires {$.data}, but a test delivery")

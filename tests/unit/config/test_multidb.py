@@ -3,7 +3,7 @@
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from relay.config.multidb import section as databases
+from relay.config.multidb import section as multidb_section
 from relay.config.multidb.list_validation import ListedRow
 from relay.errors import ConfigError
 from tests.support.markdown import snippet
@@ -13,12 +13,12 @@ NORTH = "databases: {named: {north: {dsn: host=north}}}\n"
 
 
 def named(settings):
-    found = databases.named_sections(settings.database, settings.databases)
+    found = multidb_section.named_sections(settings.database, settings.databases)
     return {name: conninfo_to_dict(each.current_dsn()) for name, each in found.items()}
 
 
 def listed(settings, **address):
-    [found] = databases.listed_sections(
+    [found] = multidb_section.listed_sections(
         settings.database, settings.databases.listed, [ListedRow("acme", address)]
     ).values()
     return conninfo_to_dict(found.current_dsn())
@@ -43,7 +43,7 @@ def test_per_database_password_overrides_the_shared_password(loaded):
 
 def test_named_database_inherits_the_shared_database_settings(loaded):
     settings = loaded("database: {pool_size: 7}\n" + NORTH, **SEVERAL)
-    assert databases.named_sections(settings.database, settings.databases)["north"].pool_size == 7
+    assert multidb_section.named_sections(settings.database, settings.databases)["north"].pool_size == 7
 
 
 def test_row_from_the_database_list_query_overrides_only_the_address_in_base_dsn(loaded):
@@ -80,7 +80,7 @@ def test_row_from_the_database_list_query_overrides_only_the_address_in_base_dsn
 def test_port_from_the_list_query_overrides_base_listen_dsn_only_if_neither_dsn_has_a_port(loaded, keys, port):
     settings = loaded("databases: {listed: {dsn: host=control, query: q, " + keys + "}}", **SEVERAL)
     row = ListedRow("acme", {"port": "6433", "dbname": "acme"})
-    [found] = databases.listed_sections(settings.database, settings.databases.listed, [row]).values()
+    [found] = multidb_section.listed_sections(settings.database, settings.databases.listed, [row]).values()
     working, listening = map(conninfo_to_dict, (found.current_dsn(), found.current_listen_dsn()))
     assert (working["port"], listening.get("port"), listening["dbname"]) == ("6433", port, "acme")
 

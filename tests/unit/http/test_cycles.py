@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from relay.http.connections import connection as connections
+from relay.http.connections import connection as connection_module
 from relay.http.connections.response_parser import ResponseReader
 from relay.http.sender import Sender
 from relay.http.tls.protocol import TlsProtocol
@@ -24,7 +24,7 @@ from tests.unit.http.tls import mtls_context
 
 def remaining() -> list[str]:
     """Returns the types of the connection objects in memory, including garbage."""
-    kinds = {TlsProtocol, connections.Connection, ResponseReader}
+    kinds = {TlsProtocol, connection_module.Connection, ResponseReader}
     return [type(each).__name__ for each in gc.get_objects() if type(each) in kinds]
 
 

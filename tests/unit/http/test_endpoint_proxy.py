@@ -15,13 +15,13 @@ from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination, Tls
 from relay.model.endpoints import EndpointProxy
 from relay.rules.connection_budget import extra_sockets
-from tests.support import fake_dns as resolving
+from tests.support import fake_dns
 from tests.support.ports import free_port
 from tests.support.proxies.connect import OUTAGES, PASSWORD, ConnectProxy
 from tests.support.receiver import HEADERS, OK, Receiver, keep_responding, raw_receiver, respond_with
 
 # Use a fake resolver, so that no test queries a real name server.
-names = resolving.names
+names = fake_dns.names
 pytestmark = pytest.mark.usefixtures("names")
 
 ALLOWED, FORBIDDEN = ("127.0.0.0/28", "::1/128"), "127.0.0.99"

@@ -36,7 +36,7 @@ def authority(tmp_path: Path) -> CertificateAuthority:
 
 
 @pytest.fixture
-def later(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
+def advance_clock(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
     """Returns a function that sets the session cache's clock ahead by the given number of seconds."""
     return lambda ahead_s: monkeypatch.setattr(sessions, "time", SimpleNamespace(time=lambda: time.time() + ahead_s))
 
@@ -108,12 +108,12 @@ async def test_session_with_a_client_certificate_is_not_shared_with_other_tls_se
 
 
 async def test_resuming_a_session_does_not_extend_its_one_hour_lifetime(
-    sender: Sender, authority: CertificateAuthority, later
+    sender: Sender, authority: CertificateAuthority, advance_clock
 ) -> None:
     async with raw_receiver(respond_and_close, tls=authority.server("localhost")) as receiver:
         found = []
         for ahead_s in (0, 3_000, 3_700, 3_800):
-            later(ahead_s)
+            advance_clock(ahead_s)
             found.append(await resumes(sender, receiver, Tls(ca_file=authority.file)))
     assert found == [False, True, False, True]
 
@@ -138,12 +138,14 @@ def expiring(authority: CertificateAuthority, link: str, at: dt.datetime) -> ssl
 
 
 @pytest.mark.parametrize("link", ["leaf", "intermediate"])
-async def test_session_expires_with_the_earliest_certificate_in_its_chain(sender, authority, later, link: str) -> None:
+async def test_session_expires_with_the_earliest_certificate_in_its_chain(
+    sender, authority, advance_clock, link: str
+) -> None:
     server = expiring(authority, link, dt.datetime.now(dt.UTC) + dt.timedelta(seconds=600))
     async with raw_receiver(respond_and_close, tls=server) as receiver:
         found = []
         for ahead_s in (0, 300, 601):
-            later(ahead_s)
+            advance_clock(ahead_s)
             found.append(await resumes(sender, receiver, Tls(ca_file=authority.file)))
     assert found == [False, True, False]
 

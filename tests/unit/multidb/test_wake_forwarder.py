@@ -13,7 +13,7 @@ TOKEN = "the-token-that-only-wakes"
 
 
 @pytest.fixture(autouse=True)
-def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def _long_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extends the wake request deadline, so that no request times out on a slow machine."""
     monkeypatch.setattr("relay.multidb.wake_client._DEADLINE_S", 60.0)
 

@@ -15,17 +15,17 @@ BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 
 @pytest.fixture
-def asked() -> list[str]:
+def woken_names() -> list[str]:
     """The database names that the routes have passed to the wake callback."""
     return []
 
 
 @pytest.fixture
-async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
+async def client(woken_names: list[str]) -> AsyncIterator[httpx.AsyncClient]:
     """A client for a server that serves the databases "" and "north"."""
 
     def record(name: str) -> bool:
-        asked.append(name)
+        woken_names.append(name)
         return name in {"", "north"}
 
     async with (
@@ -37,10 +37,10 @@ async def client(asked: list[str]) -> AsyncIterator[httpx.AsyncClient]:
 
 @pytest.mark.parametrize(("path", "name"), [("/wake", ""), ("/wake/north", "north")])
 async def test_wake_request_wakes_the_database_given_in_the_path(
-    client: httpx.AsyncClient, asked: list[str], path: str, name: str
+    client: httpx.AsyncClient, woken_names: list[str], path: str, name: str
 ) -> None:
     response = await client.post(path, headers=BEARER)
-    assert (response.status_code, response.content, asked) == (202, b"", [name])
+    assert (response.status_code, response.content, woken_names) == (202, b"", [name])
 
 
 async def test_unknown_database_returns_404_without_echoing_its_name(client: httpx.AsyncClient) -> None:
@@ -55,12 +55,12 @@ async def test_unknown_database_returns_404_without_echoing_its_name(client: htt
     [None, "", "Bearer", TOKEN, f"Basic {TOKEN}", f"Bearer {TOKEN[:-1]}", f"Bearer {TOKEN}s", "Bearer ä"],
 )
 async def test_invalid_wake_token_returns_401_without_revealing_which_databases_exist(
-    client: httpx.AsyncClient, asked: list[str], value: str | None
+    client: httpx.AsyncClient, woken_names: list[str], value: str | None
 ) -> None:
     headers = {} if value is None else {b"Authorization": value.encode()}
     responses = [await client.post(path, headers=headers) for path in ("/wake", "/wake/north", "/wake/south")]
     [(status, challenge, _)] = {(each.status_code, each.headers["www-authenticate"], each.text) for each in responses}
-    assert (status, challenge, asked) == (401, "Bearer", [])
+    assert (status, challenge, woken_names) == (401, "Bearer", [])
 
 
 async def test_repeated_wrong_tokens_do_not_lock_out_the_correct_token(client: httpx.AsyncClient) -> None:
@@ -69,8 +69,8 @@ async def test_repeated_wrong_tokens_do_not_lock_out_the_correct_token(client: h
     assert (await client.post("/wake", headers={"Authorization": f"bearer {TOKEN}"})).status_code == 202
 
 
-async def test_get_request_returns_405_and_wakes_no_database(client: httpx.AsyncClient, asked: list[str]) -> None:
-    assert ((await client.get("/wake", headers=BEARER)).status_code, asked) == (405, [])
+async def test_get_request_returns_405_and_wakes_no_database(client: httpx.AsyncClient, woken_names: list[str]) -> None:
+    assert ((await client.get("/wake", headers=BEARER)).status_code, woken_names) == (405, [])
 
 
 async def test_wake_request_gets_a_response_before_its_body_is_read(client: httpx.AsyncClient) -> None:
@@ -87,9 +87,9 @@ def test_wake_routes_are_disabled_without_a_token() -> None:
 
 @pytest.mark.parametrize(("headers", "status", "names"), [({}, 202, [""]), ({"Relay-Wake": "1"}, 503, [])])
 async def test_stopping_replica_accepts_wakes_from_applications_but_not_from_other_relays(
-    asked: list[str], headers: dict[str, str], status: int, names: list[str]
+    woken_names: list[str], headers: dict[str, str], status: int, names: list[str]
 ) -> None:
-    routes = wake.routes(TOKEN, lambda name: not asked.append(name), lambda: True)
+    routes = wake.routes(TOKEN, lambda name: not woken_names.append(name), lambda: True)
     async with server.serve(routes, host="127.0.0.1", port=0) as port, web.client(web.local_origin(port)) as client:
         response = await client.post("/wake", headers=BEARER | headers)
-    assert (response.status_code, asked) == (status, names)
+    assert (response.status_code, woken_names) == (status, names)

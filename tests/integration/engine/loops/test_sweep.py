@@ -57,7 +57,7 @@ def _log_everything(caplog: pytest.LogCaptureFixture) -> None:
 
 
 @pytest.fixture
-def at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_grace_period(monkeypatch: pytest.MonkeyPatch) -> None:
     """Removes the grace period, so that the first step that finds an expired lease reclaims the job."""
     monkeypatch.setattr(sweep_module, "_RECLAIM_GRACE_S", 0.0)
 
@@ -79,7 +79,7 @@ def logged(caplog: pytest.LogCaptureFixture) -> list[tuple[str, int]]:
     return [(record.getMessage(), record.levelno) for record in relay_records(caplog)]
 
 
-@pytest.mark.usefixtures("at_once")
+@pytest.mark.usefixtures("no_grace_period")
 async def test_reclaim_logs_a_warning_and_wakes_the_jobs_destination(
     store: Store, jobs: Jobs, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -90,7 +90,7 @@ async def test_reclaim_logs_a_warning_and_wakes_the_jobs_destination(
     assert logged(caplog) == [("job_reclaimed", logging.WARNING)]
 
 
-@pytest.mark.usefixtures("at_once")
+@pytest.mark.usefixtures("no_grace_period")
 async def test_sweep_continues_without_a_pause_after_a_full_batch_of_expired_leases(
     store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -186,7 +186,7 @@ async def test_outcome_delayed_by_a_row_lock_is_written_before_the_job_is_reclai
     assert (sweep_loop.reclaimed, await jobs.statuses(job.id)) == ([], ["done"])
 
 
-@pytest.mark.usefixtures("at_once")
+@pytest.mark.usefixtures("no_grace_period")
 async def test_one_sweep_step_reclaims_several_batches_of_jobs(
     store: Store, jobs: Jobs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -263,7 +263,7 @@ async def test_locked_stranded_job_does_not_prevent_repairing_other_lanes(
     assert sweep_loop.sweeper.repaired_count == 4
 
 
-@pytest.mark.usefixtures("at_once")
+@pytest.mark.usefixtures("no_grace_period")
 async def test_locked_successor_job_does_not_delay_reclaims_in_other_lanes(
     store: Store, jobs: Jobs, database: str
 ) -> None:

@@ -253,7 +253,7 @@ def troubled(request: pytest.FixtureRequest, recorded: list[ScrapePair]) -> Scra
 @pytest.fixture
 async def trouble(
     replica: None,
-    _beats: None,
+    _replica_heartbeats: None,
     installation: Installation,
     web: ReplicaClient,
     receiver: Receiver,

@@ -10,7 +10,7 @@ from tests.support.installation import NO_EARLY_TRIES
 from tests.support.receiver import accept, status
 from tests.support.web.incident import record_incident
 
-pytestmark = pytest.mark.usefixtures("_beats")
+pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
 
 RETRYING = [Gauge("relay.backlog.retrying", "billing", "", 8)]
 

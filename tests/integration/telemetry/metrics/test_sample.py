@@ -16,7 +16,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
-from relay.maintenance import gauges as sample
+from relay.maintenance import gauges as gauges_module
 from relay.maintenance.gauges import Sampler
 from relay.telemetry.counters import Counters
 from relay.telemetry.instruments import LANE_BLOCK_REASONS
@@ -203,7 +203,7 @@ async def test_idle_destinations_are_not_in_the_sample(connection: Connection, c
 
 @pytest.mark.parametrize(("registered", "cap"), [(0, 5_000), (8, 5_000), (9, 4_444), (400, 100), (4_000, 100)])
 def test_per_destination_count_cap_shrinks_with_more_destinations(registered: int, cap: int) -> None:
-    assert sample.cap_per_destination(registered) == cap
+    assert gauges_module.cap_per_destination(registered) == cap
 
 
 async def test_dead_rows_of_the_job_table_are_counted(connection: Connection, connections: list[Database]) -> None:

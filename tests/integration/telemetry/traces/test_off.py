@@ -32,7 +32,7 @@ def no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def made() -> Iterator[list[str]]:
+def created_classes() -> Iterator[list[str]]:
     """The class names of all tracing objects, in the order of their creation."""
     names: list[str] = []
 
@@ -65,14 +65,14 @@ async def deliver(traces: Traces | None) -> None:
         await deliverer.deliver(job, SHOP)
 
 
-async def test_without_tracing_no_span_objects_are_created(made: list[str]) -> None:
+async def test_without_tracing_no_span_objects_are_created(created_classes: list[str]) -> None:
     traces = otlp.start_traces("one")
     await deliver(traces)
-    assert made == []
+    assert created_classes == []
     # With tracing, the same counter finds one span for each attempt.
     traces = Traces(InMemorySpanExporter(), replica="one")
     await deliver(traces)
-    assert made.count("_Span") + made.count("Span") == ATTEMPTS
+    assert created_classes.count("_Span") + created_classes.count("Span") == ATTEMPTS
     await traces.close()
 
 

@@ -27,7 +27,7 @@ async def pair(postgres: Postgres, template: str) -> dict[str, str]:
 
 
 @pytest.fixture
-async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
+async def seeded_dsns(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
     """The DSNs of `north` and `south`, seeded identically except for marker strings such as `only-in-north`."""
     for name, dsn in pair.items():
         async with connected(dsn) as connection, Database(dsn, name="test", pool_size=1) as pool:
@@ -45,7 +45,7 @@ async def twins(pair: dict[str, str]) -> AsyncIterator[dict[str, str]]:
 
 
 @pytest.fixture
-async def dashboard(twins: dict[str, str]) -> AsyncIterator[ServedDashboard]:
+async def dashboard(seeded_dsns: dict[str, str]) -> AsyncIterator[ServedDashboard]:
     """A dashboard and API server for the `north` and `south` databases."""
-    async with multidb_site(twins) as found:
+    async with multidb_site(seeded_dsns) as found:
         yield found

@@ -29,7 +29,7 @@ VALUES ('relay-0', '1', now(), now(), '{billing,search}', '{}')
 
 
 async def make_healthy(dsn: str) -> str:
-    """Registers the configured destinations and a fake replica, and returns `dsn`. Requires the `_beats` fixture."""
+    """Registers the configured destinations and a fake replica, and returns `dsn`. Requires `_replica_heartbeats`."""
     async with connected(dsn) as connection:
         await connection.execute(_REGISTER)
     return dsn

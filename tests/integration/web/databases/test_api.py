@@ -27,9 +27,11 @@ BODIES: dict[str, dict[str, Any]] = {
 }
 
 
-async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashboard, twins: dict[str, str]) -> None:
+async def test_no_route_shows_or_changes_another_database(
+    dashboard: ServedDashboard, seeded_dsns: dict[str, str]
+) -> None:
     for name, other in (("north", "south"), ("south", "north")):
-        before, texts = await contents(twins[other]), ""
+        before, texts = await contents(seeded_dsns[other]), ""
         async with dashboard.api_client(TOKENS["admin"]) as program:
             for method, path in PER_DATABASE_ROUTES:
                 body = BODIES.get(path, {}) if method == "POST" else None
@@ -38,16 +40,16 @@ async def test_no_route_shows_or_changes_another_database(dashboard: ServedDashb
                 texts += response.text
         assert f"only-in-{name}" in texts
         assert f"only-in-{other}" not in texts
-        assert await contents(twins[other]) == before
+        assert await contents(seeded_dsns[other]) == before
 
 
 async def test_tenants_with_the_same_name_in_two_databases_are_isolated(
-    dashboard: ServedDashboard, twins: dict[str, str]
+    dashboard: ServedDashboard, seeded_dsns: dict[str, str]
 ) -> None:
     tenant = "tenants/eu%2Facme"
     async with dashboard.api_client(ENDPOINTS_TOKEN) as program:
         added = (await program.post(f"{NORTH}/{tenant}/endpoints", json=HOOK)).json()["endpoint"]
-        before = await contents(twins["north"])
+        before = await contents(seeded_dsns["north"])
         assert added["tenant"] == "eu/acme"
         assert (await program.get(f"{SOUTH}/{tenant}/endpoints")).json() == {"endpoints": []}
         for method, end in (("GET", ""), ("GET", "/secret"), ("POST", "/pause"), ("DELETE", "")):
@@ -55,7 +57,7 @@ async def test_tenants_with_the_same_name_in_two_databases_are_isolated(
             assert response.status_code == 404
         assert (await program.post(f"{SOUTH}/{tenant}/erase")).status_code == 200
         assert len((await program.get(f"{NORTH}/{tenant}/endpoints")).json()["endpoints"]) == 1
-    assert await contents(twins["north"]) == before
+    assert await contents(seeded_dsns["north"]) == before
 
 
 async def test_portal_link_token_contains_the_database_name(dashboard: ServedDashboard) -> None:

@@ -29,12 +29,17 @@ from tests.support.web.dashboard import (
 _PAUSED = "SELECT name, paused_why FROM outbox.destination WHERE name = 'billing' AND paused_at IS NOT NULL"
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_database_list_shows_unhealthy_databases_first_with_their_causes(
-    twins: dict[str, str], database: str, new_database: str
+    seeded_dsns: dict[str, str], database: str, new_database: str
 ) -> None:
     gone = make_conninfo(database, dbname="gone", password=PASSWORD)
-    dsns = {"a-well": await make_healthy(database), "north": twins["north"], "x-gone": gone, "y-new": new_database}
+    dsns = {
+        "a-well": await make_healthy(database),
+        "north": seeded_dsns["north"],
+        "x-gone": gone,
+        "y-new": new_database,
+    }
     async with multidb_site(dsns) as site, site.api_client(TOKENS["viewer"]) as program, site.browser() as viewer:
         response = await program.get("/admin/api/v1/databases")
         await log_in(viewer, TOKENS["viewer"])
@@ -64,7 +69,7 @@ async def test_database_that_was_never_synced_is_listed_with_sync_advice(databas
     assert "run `relay sync --database north`" in unsynced[0]["sentence"]
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_unresponsive_database_is_listed_without_blocking_the_other_databases(database: str) -> None:
     async with (
         silent_server() as silent,
@@ -81,8 +86,8 @@ async def test_unresponsive_database_is_listed_without_blocking_the_other_databa
     assert len(silent.connections) == 1
 
 
-async def test_duplicate_entry_for_a_database_is_reported_and_has_no_backlog(twins: dict[str, str]) -> None:
-    async with multidb_site({"north": twins["north"], "again": twins["north"]}) as site:
+async def test_duplicate_entry_for_a_database_is_reported_and_has_no_backlog(seeded_dsns: dict[str, str]) -> None:
+    async with multidb_site({"north": seeded_dsns["north"], "again": seeded_dsns["north"]}) as site:
         found = await list_databases(site)
     [second] = [each for each in found.values() if each["backlog"] is None]
     assert second["remarks"][0]["sentence"].startswith("the same database as ")
@@ -101,10 +106,10 @@ async def test_database_that_stops_responding_is_listed_as_awaited_with_its_last
 
 
 async def test_listing_databases_leaves_no_connection_open(
-    dashboard: ServedDashboard, twins: dict[str, str], connection: Connection
+    dashboard: ServedDashboard, seeded_dsns: dict[str, str], connection: Connection
 ) -> None:
     assert all(each["backlog"] for each in (await list_databases(dashboard)).values())
-    names = [conninfo_to_dict(dsn)["dbname"] for dsn in twins.values()]
+    names = [conninfo_to_dict(dsn)["dbname"] for dsn in seeded_dsns.values()]
     await until(connection, "SELECT count(*) = 0 FROM pg_stat_activity WHERE datname = ANY(%s)", names)
 
 
@@ -125,25 +130,25 @@ async def test_database_list_page_is_paginated_and_shows_invalid_list_rows(datab
 
 
 async def test_database_list_and_pause_in_all_databases_require_authorization(
-    dashboard: ServedDashboard, anybody: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
+    dashboard: ServedDashboard, anonymous: httpx.AsyncClient, viewer: httpx.AsyncClient, admin: httpx.AsyncClient
 ) -> None:
     for token, status in ((None, 401), (ENDPOINTS_TOKEN, 403)):
         async with dashboard.api_client(token) as program:
             assert (await program.get("/admin/api/v1/databases")).status_code == status
-    assert (await anybody.get("/admin/")).status_code == 303
+    assert (await anonymous.get("/admin/")).status_code == 303
     data = {"form_token": form_token(await viewer.get("/admin/"))}
     for path in ("/admin/all/destinations/billing/pause", "/admin/all/destinations/billing/resume"):
         summaries = [await viewer.get(path), await viewer.post(path, data=data), await admin.post(path, data=data)]
         assert [each.status_code for each in summaries] == [403, 403, 403]
 
 
-async def test_pause_in_all_databases_applies_where_possible_and_reports_failures(twins: dict[str, str]) -> None:
-    gone = make_conninfo(twins["north"], dbname="gone")
+async def test_pause_in_all_databases_applies_where_possible_and_reports_failures(seeded_dsns: dict[str, str]) -> None:
+    gone = make_conninfo(seeded_dsns["north"], dbname="gone")
     async with (
-        multidb_site({"gone": gone, **twins}) as site,
+        multidb_site({"gone": gone, **seeded_dsns}) as site,
         site.browser() as admin,
-        connected(twins["north"]) as north,
-        connected(twins["south"]) as south,
+        connected(seeded_dsns["north"]) as north,
+        connected(seeded_dsns["south"]) as south,
     ):
         await log_in(admin, TOKENS["admin"])
         assert (await admin.get("/admin/all/destinations/biling/pause")).status_code == 404

@@ -19,9 +19,9 @@ def targets(response: httpx.Response) -> set[str]:
     return found | ({response.headers["location"]} if response.is_redirect else set())
 
 
-async def test_no_page_shows_changes_or_links_to_another_database(twins: dict[str, str]) -> None:
-    before, texts, led_to = await contents(twins["north"]), "", set[str]()
-    async with multidb_site(twins, base="/relay") as site, site.browser() as admin:
+async def test_no_page_shows_changes_or_links_to_another_database(seeded_dsns: dict[str, str]) -> None:
+    before, texts, led_to = await contents(seeded_dsns["north"]), "", set[str]()
+    async with multidb_site(seeded_dsns, base="/relay") as site, site.browser() as admin:
         await log_in(admin, TOKENS["admin"], base="/relay")
         token = form_token(await admin.get("/relay/databases/south/"))
         for asked in (*PAGES, *FORMS):
@@ -40,7 +40,7 @@ async def test_no_page_shows_changes_or_links_to_another_database(twins: dict[st
     assert "north" not in texts
     outside = {each for each in led_to if not each.startswith(("/relay/databases/south/", "/relay/static/"))}
     assert outside == {"/relay/", "/relay/logout"}
-    assert await contents(twins["north"]) == before
+    assert await contents(seeded_dsns["north"]) == before
 
 
 async def test_endpoint_page_and_portal_link_are_scoped_to_the_endpoints_database(
@@ -74,12 +74,12 @@ async def test_buttons_and_commands_for_suggested_fixes_include_the_database(adm
     assert "<code>relay sync --database north</code>" in text
 
 
-async def test_login_redirects_back_to_the_requested_database_page(anybody: httpx.AsyncClient) -> None:
+async def test_login_redirects_back_to_the_requested_database_page(anonymous: httpx.AsyncClient) -> None:
     wanted = "/admin/databases/south/dead?destination=billing"
-    login = httpx.URL((await anybody.get(wanted)).headers["location"])
+    login = httpx.URL((await anonymous.get(wanted)).headers["location"])
     assert (login.path, login.params["next"]) == ("/admin/login", wanted)
-    assert (await log_in(anybody, TOKENS["viewer"], wanted=wanted)).headers["location"] == wanted
-    assert (await anybody.get("/admin/databases/south")).headers["location"] == "/admin/databases/south/"
+    assert (await log_in(anonymous, TOKENS["viewer"], wanted=wanted)).headers["location"] == wanted
+    assert (await anonymous.get("/admin/databases/south")).headers["location"] == "/admin/databases/south/"
 
 
 async def test_error_page_for_a_missing_or_unknown_database_links_to_the_database_list(

@@ -31,7 +31,7 @@ VALUES (now(), 'relay-7', '1', 300, '{billing,search}', false)
 _CONNECTED = "SELECT count(*) = %s FROM pg_stat_activity WHERE application_name = %s AND datname = current_database()"
 
 
-@pytest.mark.usefixtures("_beats")
+@pytest.mark.usefixtures("_replica_heartbeats")
 async def test_database_list_shows_1000_sleeping_databases_without_connecting_to_them(database: str) -> None:
     names = [f"shop-{number}" for number in range(1_000)]
     known = FakeSleepSource({**dict.fromkeys(names, ASLEEP), "awake": AWAKE}, dict.fromkeys(names, QUIET))
@@ -122,10 +122,10 @@ async def test_opening_a_page_queries_a_sleeping_database_and_then_disconnects(
     assert ('id="live"' in refreshed, 'id="asleep"' in refreshed) == (True, False)
 
 
-async def test_write_through_the_api_or_dashboard_wakes_the_affected_database(twins: dict[str, str]) -> None:
-    known = FakeSleepSource(dict.fromkeys(twins, ASLEEP))
+async def test_write_through_the_api_or_dashboard_wakes_the_affected_database(seeded_dsns: dict[str, str]) -> None:
+    known = FakeSleepSource(dict.fromkeys(seeded_dsns, ASLEEP))
     async with (
-        multidb_site(twins, sleep_view=known.sleep_view()) as site,
+        multidb_site(seeded_dsns, sleep_view=known.sleep_view()) as site,
         site.api_client(TOKENS["admin"]) as program,
         site.api_client(TOKENS["viewer"]) as reader,
         site.browser() as admin,

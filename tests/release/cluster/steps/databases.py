@@ -12,14 +12,14 @@ from tests.support.ports import free_port
 NAMES = ("north", "south")
 
 
-async def prepare(it: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
+async def prepare(release: HelmRelease) -> tuple[dict[str, Any], list[Traffic]]:
     """Creates the guide's databases and their Secrets. Returns their Helm values and one producer per database."""
     for name in NAMES:
-        await it.query(f"CREATE DATABASE {name}")
-        await it.query(f"GRANT CREATE ON DATABASE {name} TO outbox_owner")
-    await it.terminal.run(it.addressed(snippet(page.PAGE, "secrets databases")))
-    values = {key: copy.deepcopy(each) for key, each in it.values.items() if key != "database"}
-    return values | page.values("values named", page.PAGE), [it.traffic_of(name) for name in NAMES]
+        await release.query(f"CREATE DATABASE {name}")
+        await release.query(f"GRANT CREATE ON DATABASE {name} TO outbox_owner")
+    await release.terminal.run(release.addressed(snippet(page.PAGE, "secrets databases")))
+    values = {key: copy.deepcopy(each) for key, each in release.values.items() if key != "database"}
+    return values | page.values("values named", page.PAGE), [release.traffic_of(name) for name in NAMES]
 
 
 def assert_isolated(traffic: list[Traffic]) -> None:
@@ -29,25 +29,25 @@ def assert_isolated(traffic: list[Traffic]) -> None:
         assert each.duplicates() == 0
 
 
-async def upgrade_with_an_unreachable_database(it: HelmRelease) -> None:
+async def upgrade_with_an_unreachable_database(release: HelmRelease) -> None:
     """With an unreachable database, upgrading a second release in the namespace requires `skipUnreachable`."""
-    values, traffic = await prepare(it)
+    values, traffic = await prepare(release)
     upgrade = "helm upgrade --install shards charts/relay --namespace outbox --values shards.yaml --wait"
     values |= {"fullnameOverride": "shards", "replicaCount": 1, "setup": {"backoffLimit": 0}}
-    it.write("shards.yaml", values)
-    await it.terminal.run(upgrade)
+    release.write("shards.yaml", values)
+    await release.terminal.run(upgrade)
 
     async with traffic[0].flowing(), traffic[1].flowing():
-        values["databases"]["named"]["west"] = {"dsn": f"host={it.database.host} port={free_port()} user=relay"}
-        it.write("shards.yaml", values)
-        assert "west" in await it.terminal.refused(upgrade)
+        values["databases"]["named"]["west"] = {"dsn": f"host={release.database.host} port={free_port()} user=relay"}
+        release.write("shards.yaml", values)
+        assert "west" in await release.terminal.refused(upgrade)
 
         values["setup"]["skipUnreachable"] = True
-        it.write("shards.yaml", values)
-        output = await it.terminal.run(upgrade)
+        release.write("shards.yaml", values)
+        output = await release.terminal.run(upgrade)
         assert "WARNING: the destinations could not be checked in west" in output, output
-        await it.rolled_out("shards")
+        await release.rolled_out("shards")
         for each in traffic:
             await each.caught_up()
-    await it.terminal.run("helm uninstall shards --namespace outbox --wait")
+    await release.terminal.run("helm uninstall shards --namespace outbox --wait")
     assert_isolated(traffic)

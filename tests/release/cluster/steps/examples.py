@@ -37,25 +37,27 @@ TRACED = (
 )
 
 
-async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
+async def dashboard_metrics_and_trace(release: HelmRelease) -> None:
     token, trace = secrets.token_hex(24), secrets.token_hex(16)
-    await it.kubectl(f"create secret generic relay-admin --from-literal=token={token}")
-    async with Collector(host=it.receiver.host) as collector:
+    await release.kubectl(f"create secret generic relay-admin --from-literal=token={token}")
+    async with Collector(host=release.receiver.host) as collector:
         [endpoint] = page.values("values monitoring")["extraEnv"]
         # Sample only the jobs that have a trace context from their producer.
         sampler = {"name": "OTEL_TRACES_SAMPLER", "value": "parentbased_always_off"}
         variables = [endpoint | {"value": collector.endpoint}, sampler]
-        async with upgraded(it, {"config": page.values("values admin")["config"], "extraEnv": variables}):
-            await it.query(TRACED.format(trace))
+        async with upgraded(release, {"config": page.values("values admin")["config"], "extraEnv": variables}):
+            await release.query(TRACED.format(trace))
             await until(lambda: collector.named("deliver billing"), "a span of the job")
             assert [link.trace_id for span in collector.named("deliver billing") for link in span.links] == [trace]
 
     # Request the metrics through the API server's proxy, which picks one of the Service's pods.
-    metrics = await it.kubectl(f"get --raw /api/v1/namespaces/{it.terminal.namespace}/services/relay:web/proxy/metrics")
+    metrics = await release.kubectl(
+        f"get --raw /api/v1/namespaces/{release.terminal.namespace}/services/relay:web/proxy/metrics"
+    )
     assert re.search(r'^relay_\w+\{.*destination="billing"', metrics, re.MULTILINE), metrics
 
     command = page.command("port-forward", page.EXAMPLES).replace(" 8080", " :8080")  # any free local port
-    async with it.terminal.started(command) as forward:
+    async with release.terminal.started(command) as forward:
         assert forward.stdout is not None
         said = (await forward.stdout.readline()).decode()
         address = re.search(r"127\.0\.0\.1:\d+", said)
@@ -69,10 +71,14 @@ async def dashboard_metrics_and_trace(it: HelmRelease) -> None:
     assert "billing" in overview.text
 
 
-async def sidecar(it: HelmRelease) -> None:
+async def sidecar(release: HelmRelease) -> None:
     """The replicas and the Jobs reach the database through a sidecar proxy in their pod."""
     [proxy] = page.values("values sidecar")["initContainers"]
-    proxy |= {"image": IMAGE, "command": ["python", "-c", PROXY], "args": [it.database.host, str(it.database.port)]}
+    proxy |= {
+        "image": IMAGE,
+        "command": ["python", "-c", PROXY],
+        "args": [release.database.host, str(release.database.port)],
+    }
     listens = ["python", "-c", "import socket; socket.create_connection(('127.0.0.1', 5432))"]
     proxy["startupProbe"] = {
         "exec": {"command": listens},
@@ -80,17 +86,17 @@ async def sidecar(it: HelmRelease) -> None:
         "timeoutSeconds": 60,
         "failureThreshold": 60,
     }
-    await it.kubectl("create secret generic relay-proxy --from-literal=dsn=postgresql://relay:two@127.0.0.1/app")
-    async with upgraded(it, {"database": {"existingSecret": "relay-proxy"}, "initContainers": [proxy]}):
-        await it.type("helm test")
+    await release.kubectl("create secret generic relay-proxy --from-literal=dsn=postgresql://relay:two@127.0.0.1/app")
+    async with upgraded(release, {"database": {"existingSecret": "relay-proxy"}, "initContainers": [proxy]}):
+        await release.type("helm test")
 
 
 @contextlib.asynccontextmanager
-async def upgraded(it: HelmRelease, values: dict[str, Any]) -> AsyncIterator[None]:
+async def upgraded(release: HelmRelease, values: dict[str, Any]) -> AsyncIterator[None]:
     """Upgrades with `values` added to the release's values. Upgrades after the context exits no longer use them."""
-    before = copy.deepcopy(it.values)
-    it.values |= values
-    await it.upgrade()
-    await it.traffic.caught_up()
+    before = copy.deepcopy(release.values)
+    release.values |= values
+    await release.upgrade()
+    await release.traffic.caught_up()
     yield
-    it.values = before
+    release.values = before

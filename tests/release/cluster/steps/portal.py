@@ -13,19 +13,21 @@ from tests.release.cluster.steps.examples import upgraded
 from tests.release.cluster.terminal import CLUSTER_TIMEOUT_S
 
 
-async def portal_beside_the_replicas(it: HelmRelease) -> None:
+async def portal_beside_the_replicas(release: HelmRelease) -> None:
     token, key = secrets.token_hex(24), secrets.token_hex(32)
-    await it.kubectl(f"create secret generic relay-endpoints --from-literal=token={token} --from-literal=key={key}")
-    await it.query("CREATE ROLE outbox_endpoints NOLOGIN")  # the schema's owner may not create roles
+    await release.kubectl(
+        f"create secret generic relay-endpoints --from-literal=token={token} --from-literal=key={key}"
+    )
+    await release.query("CREATE ROLE outbox_endpoints NOLOGIN")  # the schema's owner may not create roles
     example = page.values("values portal", "docs/produce/portal.md")
-    async with upgraded(it, {"config": example["config"], "portal": example["portal"]}):
-        await it.kubectl(f"rollout status deploy/relay-portal --timeout={CLUSTER_TIMEOUT_S}s")
-        [rule] = (await it.terminal.get("ingress/relay-portal"))["spec"]["rules"]
+    async with upgraded(release, {"config": example["config"], "portal": example["portal"]}):
+        await release.kubectl(f"rollout status deploy/relay-portal --timeout={CLUSTER_TIMEOUT_S}s")
+        [rule] = (await release.terminal.get("ingress/relay-portal"))["spec"]["rules"]
         [path] = rule["http"]["paths"]
         base, backend = path["path"], path["backend"]["service"]
         async with (
-            _forwarded(it, "relay", "web") as api,
-            _forwarded(it, backend["name"], backend["port"]["name"]) as portal,
+            _forwarded(release, "relay", "web") as api,
+            _forwarded(release, backend["name"], backend["port"]["name"]) as portal,
         ):
             bearer = {"Authorization": f"Bearer {token}"}
             link = (await api.post("/admin/api/v1/tenants/acme/portal/link", headers=bearer)).json()["url"]
@@ -46,9 +48,11 @@ async def portal_beside_the_replicas(it: HelmRelease) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _forwarded(it: HelmRelease, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
+async def _forwarded(release: HelmRelease, service: str, port: str) -> AsyncIterator[httpx.AsyncClient]:
     """Yields an HTTP client for a Service's port, forwarded through a free local port."""
-    async with it.terminal.started(f"kubectl --namespace outbox port-forward service/{service} :{port}") as forward:
+    async with release.terminal.started(
+        f"kubectl --namespace outbox port-forward service/{service} :{port}"
+    ) as forward:
         assert forward.stdout is not None
         said = (await forward.stdout.readline()).decode()
         address = re.search(r"127\.0\.0\.1:\d+", said)
