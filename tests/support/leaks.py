@@ -29,18 +29,18 @@ API = ("status", "traffic", "dead", "operations")
 
 async def read_pages(origin: str, jobs: list[int]) -> list[str]:
     """Returns the dashboard and API responses that an administrator sees."""
-    said = []
+    outputs = []
     token = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
     async with httpx.AsyncClient(base_url=origin, headers={"Origin": origin}, timeout=WAIT_TIMEOUT_S) as browser:
-        said.append((await browser.post("/admin/login", data={"token": ADMIN_TOKEN})).text)
+        outputs.append((await browser.post("/admin/login", data={"token": ADMIN_TOKEN})).text)
         assert (await log_in(browser, ADMIN_TOKEN)).status_code == 303
         assert form_token(await browser.get("/admin/"))
         for page in (*PAGES, *(f"/admin/jobs/{job}" for job in jobs)):
             response = await browser.get(page)
             assert response.status_code == 200, page
-            said.append(response.text + str(response.headers))
+            outputs.append(response.text + str(response.headers))
         for path in (*API, *(f"jobs/{job}" for job in jobs)):
             response = await browser.get(f"/admin/api/v1/{path}", headers=token)
             assert response.status_code == 200, path
-            said.append(response.text)
-    return said
+            outputs.append(response.text)
+    return outputs

@@ -18,9 +18,9 @@ def pythons() -> dict[str, Path]:
     found: dict[str, Path] = {}
     for python in (python for place in places for python in sorted(place.glob("python3*"))):
         if re.fullmatch(r"python3(\.\d+)?", python.name):
-            said = subprocess.run([str(python), "-c", USABLE], capture_output=True, text=True, check=False)
-            if said.returncode == 0:
-                *version, prefix = said.stdout.split()
+            result = subprocess.run([str(python), "-c", USABLE], capture_output=True, text=True, check=False)
+            if result.returncode == 0:
+                *version, prefix = result.stdout.split()
                 found.setdefault(f"{'.'.join(version)} in {prefix}", python)
     return dict(sorted(found.items(), key=lambda each: [int(part) for part in each[0].split()[0].split(".")]))
 

@@ -12,36 +12,36 @@ _EVERY_S = 0.02
 
 
 async def eventually(
-    look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
+    condition: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
-    """Calls `look`, which may be async, until its result is truthy, and returns that result.
+    """Calls `condition`, which may be async, until its result is truthy, and returns that result.
 
     Raises TimeoutError after `within_s`, even if a call hangs. `what` describes the condition in the error message.
     """
     try:
         async with asyncio.timeout(within_s) as limit:
             while True:
-                found = look()
+                found = condition()
                 if found := await found if inspect.isawaitable(found) else found:
                     return found
                 await asyncio.sleep(every_s)
     except TimeoutError as error:
         if limit.expired():
-            raise _gave_up(look, what, within_s) from error
+            raise _timeout_error(condition, what, within_s) from error
         raise
 
 
 def eventually_sync(
-    look: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
+    condition: Callable[[], Any], what: str = "", *, within_s: float | None = WAIT_TIMEOUT_S, every_s: float = _EVERY_S
 ) -> Any:
     """Like `eventually`, but blocking, for code without an event loop."""
     began_s = time.monotonic()
-    while not (found := look()):
+    while not (found := condition()):
         if within_s is not None and time.monotonic() - began_s > within_s:
-            raise _gave_up(look, what, within_s)
+            raise _timeout_error(condition, what, within_s)
         time.sleep(every_s)
     return found
 
 
-def _gave_up(look: Callable[[], Any], what: str, within_s: float | None) -> TimeoutError:
-    return TimeoutError(f"waited {within_s:g} s for {what or getattr(look, '__qualname__', look)}")
+def _timeout_error(condition: Callable[[], Any], what: str, within_s: float | None) -> TimeoutError:
+    return TimeoutError(f"waited {within_s:g} s for {what or getattr(condition, '__qualname__', condition)}")

@@ -26,23 +26,23 @@ SELECT count(*) FROM outbox.job b
 """
 
 
-def random_ranges(dice: random.Random) -> Sequence[ClaimRange]:
+def random_ranges(rng: random.Random) -> Sequence[ClaimRange]:
     """Returns the ranges of one claim in random order, with a random share of the slots for retries."""
-    free, width = dice.randrange(1, 5), dice.choice((1, 2, 4, 64))
-    retries = dice.randrange(free + 1)
+    free, width = rng.randrange(1, 5), rng.choice((1, 2, 4, 64))
+    retries = rng.randrange(free + 1)
     levels = [(priority, retry) for priority in PRIORITIES for retry in (False, True) if retries or not retry]
-    dice.shuffle(levels)
+    rng.shuffle(levels)
     return [
         ClaimRange("a", priority, free, min(width, retries) if retry else width, retries=retry, retries_free=retries)
         for priority, retry in levels
     ]
 
 
-def outcome(dice: random.Random, job: Job) -> Settlement | None:
+def outcome(rng: random.Random, job: Job) -> Settlement | None:
     """Returns a random outcome, or None if the job is still in flight."""
-    return dice.choice(
+    return rng.choice(
         [
-            Settlement(job, "done", chain=dice.random() < 0.5),
+            Settlement(job, "done", chain=rng.random() < 0.5),
             Settlement(job, "done"),
             Settlement(job, "pending"),
             Settlement(job, "pending", counts_as_attempt=False),
@@ -55,13 +55,13 @@ def outcome(dice: random.Random, job: Job) -> Settlement | None:
 async def test_random_mix_of_retries_and_first_attempts_finishes_in_lane_order(
     store: Store, jobs: Jobs, seed: int
 ) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     for _ in range(JOBS):
-        await jobs.add(dice.choice((None, *"abcd")), priority=dice.randrange(4))
+        await jobs.add(rng.choice((None, *"abcd")), priority=rng.randrange(4))
     running: dict[int, Job] = {}
     done = 0
     for _ in range(ROUNDS):
-        ranges = random_ranges(dice)
+        ranges = random_ranges(rng)
         started = (await store.claim(ranges, payload_bytes=PAYLOAD_BUDGET)).jobs
         assert len(started) <= ranges[0].free
         assert sum(job.is_retry for job in started) <= ranges[0].retries_free
@@ -69,7 +69,7 @@ async def test_random_mix_of_retries_and_first_attempts_finishes_in_lane_order(
             assert job.entity_key is None or await jobs.value(EARLIER, job.entity_key, job.id) == 0
             running[job.id] = job
         for job in list(running.values()):
-            if (settlement := outcome(dice, job)) is not None:
+            if (settlement := outcome(rng, job)) is not None:
                 settled = await store.settle([settlement])
                 assert job.token in settled.tokens
                 del running[job.id]

@@ -45,12 +45,12 @@ async def test_settle_emits_one_job_dead_event_per_affected_destination(store: S
     of_a, of_c = await subscribed_jobs.add_many(3), await subscribed_jobs.add_many(2, destination="c")
     claimed = [*await claim(store), *await claim(store, "c")]
     await store.settle([*(dead(job, blocks=False) for job in claimed[1:]), done(claimed[0])])
-    told = {"why": "answered 503"}
-    of_c_told = {"count": 2, "job_ids": of_c, **told}
+    expected = {"why": "answered 503"}
+    expected_for_c = {"count": 2, "job_ids": of_c, **expected}
     assert await events(subscribed_jobs) == [
-        ("ops", "a", {"count": 2, "job_ids": of_a[1:], **told}),
-        ("a", "c", of_c_told),
-        ("ops", "c", of_c_told),
+        ("ops", "a", {"count": 2, "job_ids": of_a[1:], **expected}),
+        ("a", "c", expected_for_c),
+        ("ops", "c", expected_for_c),
     ]
 
 
@@ -101,9 +101,9 @@ async def test_pausing_and_resuming_a_destination_emit_events(
         assert not (await registry.pause(name, "closed")).changed
         assert await registry.resume(name)
     paused = {"why": "closed", "until": None}
-    told = [("ops", "a"), ("a", "new"), ("ops", "new")]
-    assert await events(subscribed_jobs, "relay.destination.paused") == [(*each, paused) for each in told]
-    assert await events(subscribed_jobs, "relay.destination.resumed") == [(*each, {}) for each in told]
+    expected = [("ops", "a"), ("a", "new"), ("ops", "new")]
+    assert await events(subscribed_jobs, "relay.destination.paused") == [(*each, paused) for each in expected]
+    assert await events(subscribed_jobs, "relay.destination.resumed") == [(*each, {}) for each in expected]
     operation = {"actor": "ada", "verb": "pause", "why": "closed", "count": 0, "job_ids": []}
     assert (await events(subscribed_jobs, "relay.operation"))[0] == ("ops", "a", operation)
 
@@ -201,10 +201,10 @@ async def test_entity_blocked_event_is_emitted_once_per_blocking_dead_job(store:
         return [data for _, _, data in await events(subscribed_jobs, "relay.entity.blocked")]
 
     assert await report(60.0) == []
-    told = [{"count": 1, "job_ids": [blocking]}]
-    assert (await report(0.0), await report(0.0)) == (told, told)
+    expected = [{"count": 1, "job_ids": [blocking]}]
+    assert (await report(0.0), await report(0.0)) == (expected, expected)
     await subscribed_jobs.change(blocking, "finished_at = clock_timestamp()")
-    assert await report(0.0) == told * 2
+    assert await report(0.0) == expected * 2
 
 
 @pytest.fixture(params=REFUSE)

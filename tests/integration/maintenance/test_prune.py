@@ -176,11 +176,11 @@ async def deleting_store(open_database: Callable[..., Awaitable[Database]]) -> S
 
 
 async def test_settle_without_keep_done_deletes_only_delivered_jobs(deleting_store: Store, jobs: Jobs) -> None:
-    delivered, failed, given_up = await jobs.add_many(3)
+    delivered, failed, dead_letter = await jobs.add_many(3)
     by_id = {job.id: job for job in await claim(deleting_store)}
-    batch = [done(by_id[delivered]), retry(by_id[failed]), dead(by_id[given_up], blocks=False)]
-    assert settled_ids(await deleting_store.settle(batch)) == {delivered, failed, given_up}
-    assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job") == [failed, given_up]
+    batch = [done(by_id[delivered]), retry(by_id[failed]), dead(by_id[dead_letter], blocks=False)]
+    assert settled_ids(await deleting_store.settle(batch)) == {delivered, failed, dead_letter}
+    assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job") == [failed, dead_letter]
     assert await jobs.value("SELECT array_agg(trace_id) FROM outbox.attempt") == [TRACE, TRACE]
 
 

@@ -110,8 +110,8 @@ async def test_status_shows_a_valid_rollback_for_a_prepared_transaction_that_blo
     await connection.execute("PREPARE TRANSACTION 'it''s {name}'")
     rollback = b"ROLLBACK PREPARED 'it''s {name}'"
     try:
-        said = status_text(await wait_for_blocker(f"prepared {xid}"))
-        assert f"{rollback.decode()} in the database {connection.info.dbname}" in said
+        text = status_text(await wait_for_blocker(f"prepared {xid}"))
+        assert f"{rollback.decode()} in the database {connection.info.dbname}" in text
     finally:
         await connection.execute(rollback)
 

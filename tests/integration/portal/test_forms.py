@@ -127,8 +127,8 @@ async def test_expired_session_shows_the_submitted_values_escaped_and_without_he
 async def test_duplicate_or_blocked_url_is_saved_with_a_warning(acme, customer, names):
     names["intranet.test"] = ["10.1.2.3"]
     assert 'role="alert"' not in (await customer.submit("/endpoints/new", FORM)).text
-    twin = await customer.submit("/endpoints/new", FORM | {"key": "other"})
-    assert "Another of your endpoints has the same URL" in text(twin)
+    duplicate = await customer.submit("/endpoints/new", FORM | {"key": "other"})
+    assert "Another of your endpoints has the same URL" in text(duplicate)
     name = await create_endpoint(acme)
     refused = await customer.submit(f"/endpoints/{name}/settings", FORM | {"url": "https://intranet.test/"})
     assert "The settings were saved. The URL's host does not resolve to an allowed IP address" in text(refused)

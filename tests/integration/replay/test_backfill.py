@@ -35,11 +35,11 @@ class Backfilling:
         self.database = database
         self.name = name
         # The backfill's progress messages. Each message lists the open transactions that the backfill is waiting for.
-        self._said: asyncio.Queue[str] = asyncio.Queue()
+        self._lines: asyncio.Queue[str] = asyncio.Queue()
 
     async def run(self, **selection: Any) -> int:
         """Runs the backfill to completion and returns the number of copied jobs."""
-        backfiller = Backfiller(self.database, actor="ada", report=self._said.put_nowait)
+        backfiller = Backfiller(self.database, actor="ada", report=self._lines.put_nowait)
         selected = Selection(**{"destination": "m", **selection})
         return (
             await backfiller.run(Destination(self.name, "", topics=("t",)), selected, generation=1, why=None)
@@ -47,8 +47,8 @@ class Backfilling:
 
     async def waits_for(self, *producers: Connection) -> None:
         """Waits for the next progress message, and asserts that the backfill is waiting for these transactions."""
-        said = await self._said.get()
-        assert all(f"pid {each.info.backend_pid}, " in said for each in producers)
+        line = await self._lines.get()
+        assert all(f"pid {each.info.backend_pid}, " in line for each in producers)
 
 
 # The first subscriber by name gets the job id that was drawn before the subscribers were looked up. The other

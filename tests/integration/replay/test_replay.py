@@ -91,9 +91,9 @@ async def test_replay_planning_reports_progress_after_each_batch(
     await jobs.add_many(5, "e")
     await deliver(store)
     await connection.execute("ANALYZE outbox.job")
-    told: list[tuple[int, int | None]] = []
-    await replaying.replays.plan(Selection(destination="a"), lambda _, done, total: told.append((done, total)))
-    assert told == [(2, 5), (4, 5), (5, 5)]
+    progress: list[tuple[int, int | None]] = []
+    await replaying.replays.plan(Selection(destination="a"), lambda _, done, total: progress.append((done, total)))
+    assert progress == [(2, 5), (4, 5), (5, 5)]
 
 
 async def test_replay_resends_the_same_jobs_in_order_and_marks_them_as_redrives(

@@ -14,7 +14,7 @@ SKIP = "SELECT outbox.skip_capture('orders');"
 
 
 @pytest.mark.parametrize(
-    ("before", "arguments", "said"),
+    ("before", "arguments", "expected"),
     [
         ("", "NULL", "NULL cannot be captured"),
         ("CREATE VIEW v AS SELECT 1", "'v'", "app.v cannot be captured"),
@@ -47,12 +47,12 @@ SKIP = "SELECT outbox.skip_capture('orders');"
     ],
 )
 def test_invalid_capture_definition_is_rejected_with_the_reason(
-    shop: Shop, before: str, arguments: str, said: str
+    shop: Shop, before: str, arguments: str, expected: str
 ) -> None:
     shop.owner.execute(before)
     with pytest.raises(Error) as refused:
         shop.owner.execute(f"SELECT outbox.capture({arguments})")
-    assert said in (refused.value.diag.message_primary or "")
+    assert expected in (refused.value.diag.message_primary or "")
     assert refused.value.diag.message_hint or refused.value.diag.message_detail
 
 

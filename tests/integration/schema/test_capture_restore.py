@@ -99,7 +99,7 @@ def test_documented_uninstall_drops_the_schemas_and_leaves_captured_tables_writa
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "expected"),
     [
         ("ALTER FUNCTION outbox_capture.read SECURITY DEFINER", "differs from the definition"),
         ("REVOKE EXECUTE ON FUNCTION outbox_capture.write FROM PUBLIC", "to PUBLIC on outbox_capture.write("),
@@ -111,12 +111,12 @@ def test_documented_uninstall_drops_the_schemas_and_leaves_captured_tables_writa
     ],
 )
 async def test_altered_outbox_capture_schema_is_reported_until_prepare_capture_runs(
-    shop: Shop, change: str, said: str
+    shop: Shop, change: str, expected: str
 ) -> None:
     shop.owner.execute(CAPTURE)
     shop.admin.execute(change)
     [message] = await schema_differences(shop.dsn)
-    assert said in message
+    assert expected in message
     shop.owner.execute("SELECT outbox.prepare_capture()")
     assert await schema_differences(shop.dsn) == []
 

@@ -166,8 +166,8 @@ def test_redefining_a_capture_warns_about_subscribers_that_would_lose_events(
         INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{orders.deleted}'), ('mail', '{user.*}');
         INSERT INTO outbox.topic VALUES ('orders.created', '', NULL, '{*}', true)""")
     new_shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
-    said = warnings(new_shop.owner, f"SELECT outbox.capture('orders', columns => '{{id}}', {options})")
-    assert [each.partition(" so ")[2].partition(" will ")[0] for each in said] == losers
+    messages = warnings(new_shop.owner, f"SELECT outbox.capture('orders', columns => '{{id}}', {options})")
+    assert [each.partition(" so ")[2].partition(" will ")[0] for each in messages] == losers
 
 
 def test_changing_a_topic_without_subscribers_emits_no_warning(shop: Shop) -> None:

@@ -33,14 +33,14 @@ async def user(connection: Connection, dsn: str, *grants: str) -> str:
 
 async def test_migrate_suggests_the_grant_if_the_user_cannot_create_the_schema(new_database: str) -> None:
     async with connected(new_database) as connection:
-        mine = await user(connection, new_database)
-        refused = relay(mine, "migrate")
+        user_dsn = await user(connection, new_database)
+        refused = relay(user_dsn, "migrate")
         assert (refused.returncode, refused.stdout) == (3, "")
         assert await value(connection, NOTHING) == 0
         grant = refused.stderr.partition("outbox: ")[2].partition(",")[0]
         assert grant.startswith("GRANT CREATE ON DATABASE ")
         await connection.execute(grant.encode())
-    assert relay(mine, "migrate").returncode == 0
+    assert relay(user_dsn, "migrate").returncode == 0
 
 
 @pytest.mark.usefixtures("template")
@@ -48,41 +48,41 @@ async def test_suggested_grant_quotes_the_database_and_user_names(postgres: Post
     dsn = postgres.create_database("my-app")
     async with connected(dsn) as connection:
         await connection.execute('CREATE ROLE "relay@p.iam" LOGIN')
-        mine = make_conninfo(dsn, user="relay@p.iam")
-        grant = relay(mine, "migrate").stderr.partition("outbox: ")[2].partition(",")[0]
+        user_dsn = make_conninfo(dsn, user="relay@p.iam")
+        grant = relay(user_dsn, "migrate").stderr.partition("outbox: ")[2].partition(",")[0]
         assert grant == 'GRANT CREATE ON DATABASE "my-app" TO "relay@p.iam"'
         await connection.execute(grant.encode())
-    assert relay(mine, "migrate").returncode == 0
+    assert relay(user_dsn, "migrate").returncode == 0
 
 
 async def test_schema_owner_can_migrate_without_create_privilege_on_the_database(new_database: str) -> None:
     async with connected(new_database) as connection:
-        mine = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
-    await migrate(mine, load_migrations()[:-1])
-    assert relay(mine, "migrate").stdout == f"applied {NAMES[-1]}\n"
+        user_dsn = await user(connection, new_database, "CREATE SCHEMA outbox AUTHORIZATION {user}")
+    await migrate(user_dsn, load_migrations()[:-1])
+    assert relay(user_dsn, "migrate").stdout == f"applied {NAMES[-1]}\n"
 
 
 async def test_migrate_by_a_non_owner_fails_with_the_name_of_the_schema_owner(copy: str) -> None:
     async with connected(copy) as connection:
         await connection.execute("DELETE FROM outbox.migration WHERE name = %s", [NAMES[-1]])
-        mine = await user(
+        user_dsn = await user(
             connection, copy, "GRANT SELECT ON outbox.migration TO {user}", "GRANT outbox_relay TO {user}"
         )
-    refused = relay(mine, "migrate")
+    refused = relay(user_dsn, "migrate")
     assert refused.returncode == 3
     assert "does not own the schema outbox: run `relay migrate` as postgres" in refused.stderr
 
 
 async def test_migrate_needs_no_owner_privileges_if_there_is_nothing_to_do(copy: str) -> None:
     async with connected(copy) as connection:
-        mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
-    assert relay(mine, "migrate").stdout == "nothing to do\n"
+        user_dsn = await user(connection, copy, "GRANT outbox_relay TO {user}")
+    assert relay(user_dsn, "migrate").stdout == "nothing to do\n"
 
 
 async def test_migrate_permission_error_does_not_suggest_relay_check(copy: str) -> None:
     async with connected(copy) as connection:
-        mine = await user(connection, copy)
-    refused = relay(mine, "migrate")
+        user_dsn = await user(connection, copy)
+    refused = relay(user_dsn, "migrate")
     assert refused.returncode == 3
     assert "run `relay migrate` as postgres" in refused.stderr
     assert "relay check" not in refused.stderr
@@ -90,15 +90,15 @@ async def test_migrate_permission_error_does_not_suggest_relay_check(copy: str) 
 
 async def test_migrations_hidden_by_row_level_security_are_not_treated_as_missing(copy: str) -> None:
     async with connected(copy) as connection:
-        mine = await user(connection, copy, "GRANT outbox_relay TO {user}")
+        user_dsn = await user(connection, copy, "GRANT outbox_relay TO {user}")
         await connection.execute("ALTER TABLE outbox.migration ENABLE ROW LEVEL SECURITY")
         for verb in (["migrate"], ["migrate", "--check"], ["check"]):
-            refused = relay(mine, *verb)
-            said = refused.stdout + refused.stderr
+            refused = relay(user_dsn, *verb)
+            output = refused.stdout + refused.stderr
             assert refused.returncode
-            assert "row-level security hides rows of outbox.migration from this user: " in said
-        await connection.execute(said.partition("from this user: ")[2].encode())
-    assert relay(mine, "migrate", "--check").returncode == 0
+            assert "row-level security hides rows of outbox.migration from this user: " in output
+        await connection.execute(output.partition("from this user: ")[2].encode())
+    assert relay(user_dsn, "migrate", "--check").returncode == 0
 
 
 FOREIGN = (
@@ -108,7 +108,7 @@ FOREIGN = (
 
 
 @pytest.mark.parametrize(
-    ("made", "said"),
+    ("made", "expected"),
     [
         (FOREIGN.format("migration"), "outbox.migration is not a table"),
         ("CREATE SCHEMA outbox; CREATE VIEW outbox.migration AS SELECT 1", "outbox.migration is not a table"),
@@ -117,7 +117,9 @@ FOREIGN = (
     ],
     ids=["foreign migration", "view migration", "foreign job", "another's job"],
 )
-async def test_outbox_schema_of_another_application_is_left_unchanged(new_database: str, made: str, said: str) -> None:
+async def test_outbox_schema_of_another_application_is_left_unchanged(
+    new_database: str, made: str, expected: str
+) -> None:
     everything = "SELECT relname, relkind::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace ORDER BY 1"
     async with connected(new_database) as connection:
         await connection.execute(made.encode())
@@ -127,7 +129,7 @@ async def test_outbox_schema_of_another_application_is_left_unchanged(new_databa
             assert refused.returncode
             assert "Traceback" not in refused.stderr
         refused = relay(new_database, "migrate")
-        assert (refused.returncode, said in refused.stderr) == (4, True)
+        assert (refused.returncode, expected in refused.stderr) == (4, True)
         assert await rows(connection, everything) == before
 
 
@@ -144,10 +146,10 @@ async def test_waiting_migration_reports_the_blocking_session(new_database: str,
         # Use a non-ISO DateStyle, because psycopg can parse the blocking transaction's start time only in ISO format.
         dsn = make_conninfo(new_database, options="-c DateStyle=SQL,DMY")
         started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": dsn}, tmp_path)
-        said = (await started.stdout.readline()).decode()
+        output = (await started.stdout.readline()).decode()
         assert await value(observer, waits) or started.process.poll() is None
         since = await value(observer, "SELECT xact_start FROM pg_stat_activity WHERE pid = %s", report.info.backend_pid)
-        assert said == (
+        assert output == (
             f"waiting for pid {report.info.backend_pid}, user postgres, application nightly report,"
             f" in a transaction since {since:%Y-%m-%d %H:%M:%S}Z\n"
         )
@@ -162,13 +164,13 @@ async def test_waiting_migration_reports_the_blocking_session(new_database: str,
 async def test_waiting_migration_reports_only_the_blocker_behind_a_proxy_with_fake_pids(
     copy: str, sandbox: Sandbox, mode: str
 ) -> None:
-    said: asyncio.Queue[str] = asyncio.Queue()
+    output: asyncio.Queue[str] = asyncio.Queue()
     alter = append_migration("ALTER TABLE outbox.job ADD COLUMN note text;")
     with pgbouncer(sandbox, copy, mode=mode, further="server_round_robin = 1\n") as proxied:
         async with await psycopg.AsyncConnection.connect(copy, application_name="report") as report:
             await report.execute("TABLE outbox.job")
-            migrating = asyncio.create_task(migrate(proxied, alter, report=said.put_nowait))
-            first = await said.get()
+            migrating = asyncio.create_task(migrate(proxied, alter, report=output.put_nowait))
+            first = await output.get()
             await report.rollback()
             await migrating
             assert first.startswith(f"waiting for pid {report.info.backend_pid}, user postgres, application report")
@@ -177,12 +179,12 @@ async def test_waiting_migration_reports_only_the_blocker_behind_a_proxy_with_fa
 
 @pytest.mark.long
 async def test_waiting_migration_reports_a_blocking_prepared_transaction(copy: str) -> None:
-    said: asyncio.Queue[str] = asyncio.Queue()
+    output: asyncio.Queue[str] = asyncio.Queue()
     alter = append_migration("ALTER TABLE outbox.job ADD COLUMN note text;")
     async with await psycopg.AsyncConnection.connect(copy, autocommit=True) as other:
         await other.execute("BEGIN; TABLE outbox.job; PREPARE TRANSACTION 'forgotten'")
-        migrating = asyncio.create_task(migrate(copy, alter, report=said.put_nowait))
-        first = await said.get()
+        migrating = asyncio.create_task(migrate(copy, alter, report=output.put_nowait))
+        first = await output.get()
         await other.execute("ROLLBACK PREPARED 'forgotten'")
         await migrating
     assert first == "waiting for a prepared transaction (pg_prepared_xacts)"
@@ -192,8 +194,8 @@ async def test_waiting_migration_reports_a_concurrent_migrate_run(copy: str, tmp
     async with await psycopg.AsyncConnection.connect(copy, application_name="relay migrate") as other:
         await other.execute("SELECT pg_advisory_xact_lock(122550254464888)")
         started = await start_relay(["migrate"], {"RELAY_DATABASE_DSN": copy}, tmp_path)
-        said = (await started.stdout.readline()).decode()
-        assert said.startswith(f"waiting for pid {other.info.backend_pid}, user postgres, application relay migrate")
+        output = (await started.stdout.readline()).decode()
+        assert output.startswith(f"waiting for pid {other.info.backend_pid}, user postgres, application relay migrate")
         await other.rollback()
         assert (await started.ended())[1] == "nothing to do\n"
 

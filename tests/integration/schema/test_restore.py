@@ -196,8 +196,8 @@ async def without_roles(
     """The DSN of a database that was restored to a cluster without the roles."""
     target = other_cluster.create_database(f"without_roles_{next(_numbers)}")
     dump(postgres, source, tmp_path / "dump")
-    said = restore(other_cluster, tmp_path / "dump", target, expected=1)
-    assert 'role "outbox_relay" does not exist' in said
+    output = restore(other_cluster, tmp_path / "dump", target, expected=1)
+    assert 'role "outbox_relay" does not exist' in output
     return target
 
 

@@ -28,9 +28,9 @@ SELECT p.oid::regproc::text
 async def test_documented_revoke_of_timer_functions_survives_migrate_and_is_not_reported(copy, lost):
     async with connected(copy) as owner:
         await owner.execute(snippet("docs/deploy/database.md", "sql policies") + lost)
-        said = []
-        await migrate(copy, report=said.append)
-        assert said == ["restored the grants of schema outbox" if lost else "nothing to do"]
+        messages = []
+        await migrate(copy, report=messages.append)
+        assert messages == ["restored the grants of schema outbox" if lost else "nothing to do"]
         assert await one(owner, MAY_CALL) == (False, False)
     assert "schedule" not in relay(copy, "check", "--schema").stdout
 

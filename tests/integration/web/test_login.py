@@ -35,8 +35,8 @@ async def test_session_cookie_has_restrictive_attributes(dashboard: ServedDashbo
     assert entered.status_code == 303
     wanted = {"httponly", "samesite=strict", "path=/admin"} | ({"secure"} if proto else set())
     for response in (shown, entered):
-        said = {part.strip().lower() for part in response.headers["set-cookie"].split(";")[1:]}
-        assert said == wanted | {f"max-age={8 * 3600}"}
+        attributes = {part.strip().lower() for part in response.headers["set-cookie"].split(";")[1:]}
+        assert attributes == wanted | {f"max-age={8 * 3600}"}
 
 
 async def test_login_replaces_the_anonymous_session_cookie(anonymous: httpx.AsyncClient) -> None:

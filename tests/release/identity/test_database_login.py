@@ -78,7 +78,7 @@ async def relay(server: CloudDatabase, sandbox: Sandbox, tmp_path: Path, receive
     yield configure
     await installation.close()
     secrets = {POD_TOKEN, "secret-token", "X-Amz-Signature", *(token for _, token in server.verifier.seen)}
-    assert [secret for secret in secrets if any(secret in said for said in installation.outputs)] == []
+    assert [secret for secret in secrets if any(secret in output for output in installation.outputs)] == []
 
 
 async def findings(installation: Installation) -> list[tuple[str, str, str]]:

@@ -74,14 +74,14 @@ def test_pod_identity_agent_rejection_mentions_the_eks_service_principal(aws_con
 
 def test_unreachable_token_server_error_suggests_allowing_network_access(aws, google, azure):
     with aws.down(), google.down(), azure.down():
-        said = failures()
-    assert [cloud for cloud, message in said.items() if "let this process reach" not in message] == []
+        messages = failures()
+    assert [cloud for cloud, message in messages.items() if "let this process reach" not in message] == []
 
 
 def test_token_request_times_out_if_the_server_never_responds(aws, google, azure):
     with aws.slow(), google.slow(), azure.slow():
-        said = failures()
-    assert [cloud for cloud, message in said.items() if "did not answer" not in message] == []
+        messages = failures()
+    assert [cloud for cloud, message in messages.items() if "did not answer" not in message] == []
     assert max(len(each.calls) for each in (aws, google, azure)) <= 2
 
 

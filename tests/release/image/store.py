@@ -129,8 +129,10 @@ def missing_prerequisites(folder: Path) -> list[str]:
     options = f"lowerdir={lower},upperdir={upper},workdir={work}"
     # This mount fails in a container without CAP_SYS_ADMIN, and in a directory that is itself on an overlay.
     mount = ("unshare", "--mount", "mount", "-t", "overlay", "overlay", "-o", options, str(merged))
-    said = subprocess.run(mount, capture_output=True, text=True, check=False)
-    return [f"{folder} takes no overlay, name another with TMPDIR: {said.stderr.strip()}"] if said.returncode else []
+    result = subprocess.run(mount, capture_output=True, text=True, check=False)
+    return (
+        [f"{folder} takes no overlay, name another with TMPDIR: {result.stderr.strip()}"] if result.returncode else []
+    )
 
 
 def _pack(prefix: Path, archive: Path) -> None:

@@ -50,7 +50,7 @@ class RecordingChecker:
         ]
 
     def faults(self) -> list[str]:
-        checks = [self._script, self._promises, self._times, self._tokens, self._deaths, self._alerts, self._alarms]
+        checks = [self._script, self._guarantees, self._times, self._tokens, self._deaths, self._alerts, self._alarms]
         if self._end_s >= LONG_S:
             checks += [self._retention, self._growth]
         return [fault for check in checks for fault in check()]
@@ -73,7 +73,7 @@ class RecordingChecker:
         self._report(f"the log has {dict(logged.most_common())}")
         yield from (f"a replica has logged {name}" for name in _BUGS & logged.keys())
 
-    def _promises(self) -> Iterator[str]:
+    def _guarantees(self) -> Iterator[str]:
         """Checks the delivery guarantees, identifying jobs by commit order.
 
         Abandoned requests are exempt from ordering, because a stalled receiver reads them late.

@@ -22,7 +22,7 @@ from tests.support.waiting import eventually_sync
 from tests.support.wal_writer import stop_wal_writer
 
 _PATIENCE_S = 2.0
-_LOOK_S = 0.002
+_POLL_S = 0.002
 _UNORDERED, _ENTITIES = 4, 3
 # If a response arrived within this time before the crash, its outcome may not have been recorded.
 _WRITTEN_S = 0.5
@@ -30,7 +30,7 @@ _WRITTEN_S = 0.5
 _STARTED_S = 1.0
 _SLOW = json.dumps({"slow": True})
 # Reads the running jobs, including claims that have not been flushed to disk.
-_LOOK = b"""
+_SNAPSHOT = b"""
 SELECT clock_timestamp(),
        ARRAY(SELECT id FROM outbox.job WHERE status = 'running' ORDER BY id),
        ARRAY(SELECT claims FROM outbox.job WHERE status = 'running' ORDER BY id)
@@ -47,7 +47,7 @@ SELECT r.id
 
 
 @dataclass(frozen=True)
-class Look:
+class Snapshot:
     """The running jobs just before the server is killed, as parallel lists of job ids and claim numbers."""
 
     at: datetime
@@ -67,17 +67,21 @@ async def crash(members: Sequence[AppDatabase], responder: Responder, rng: rando
         await asyncio.sleep(rng.uniform(0.2, 1.5))
         await _insert(connection, rng)
         members[0].wake()
-        look = await _last_look(connection)
+        snapshot = await _last_snapshot(connection)
         kill(postgres)
     killed_s = time.monotonic()
     await asyncio.sleep(rng.uniform(0.0, 0.5))
     await asyncio.to_thread(start, postgres)
     await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
     for member in members:
-        sent = responder.unsettled(member.name, killed_s - _WRITTEN_S).union(look.ids if member is members[0] else ())
-        member.blows.append(FaultWindow("%", look.at, datetime.now(UTC), frozenset(sent)))
+        sent = responder.unsettled(member.name, killed_s - _WRITTEN_S).union(
+            snapshot.ids if member is members[0] else ()
+        )
+        member.blows.append(FaultWindow("%", snapshot.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
-        forgotten = await (await connection.execute(_FORGOTTEN, (look.ids, look.claims, look.at))).fetchall()
+        forgotten = await (
+            await connection.execute(_FORGOTTEN, (snapshot.ids, snapshot.claims, snapshot.at))
+        ).fetchall()
     return len(forgotten)
 
 
@@ -115,14 +119,14 @@ async def _insert(connection: AsyncConnection, rng: random.Random) -> None:
                 await connection.execute(INSERT, (entity, _SLOW, 1))
 
 
-async def _last_look(connection: AsyncConnection) -> Look:
+async def _last_snapshot(connection: AsyncConnection) -> Snapshot:
     """Polls the running jobs until a new claim appears, for at most 2 s. Returns the last result."""
     end_s = time.monotonic() + _PATIENCE_S
     before: set[tuple[int, int]] = set()
     while True:
-        [(at, ids, claims)] = await (await connection.execute(_LOOK)).fetchall()
+        [(at, ids, claims)] = await (await connection.execute(_SNAPSHOT)).fetchall()
         running = set(zip(ids, claims, strict=True))
         if time.monotonic() > end_s or (before and running - before):
-            return Look(at, ids, claims)
+            return Snapshot(at, ids, claims)
         before = running
-        await asyncio.sleep(_LOOK_S)
+        await asyncio.sleep(_POLL_S)

@@ -111,7 +111,7 @@ class IncidentRunner:
         else:
             await self._wait_and_inspect()
         if "misconfigured" in self._excuses:
-            self._judge_refusal(result)
+            self._check_refusal(result)
             experiment.fleet.write(refuser)
             self._journal.refusals.append((refuser, began_s, time.monotonic() + experiment.plan.reload_s))
 
@@ -122,7 +122,7 @@ class IncidentRunner:
         await self._until(lambda: False, seconds)
         self._journal.inspections.append(await self._experiment.operators.inspect())
 
-    def _judge_refusal(self, result: RunResult) -> None:
+    def _check_refusal(self, result: RunResult) -> None:
         found = {code for each in self._journal.inspections[-1].findings.values() for code, _ in each}
         if not found.issuperset(INCIDENTS["misconfigured"].codes):
             result.unexplained += 1
@@ -221,7 +221,7 @@ class IncidentRunner:
                 else:
                     result.faults.append(f"`relay {' '.join(arguments)}` failed, although nothing was broken")
 
-    async def judge_all_clear(self, result: RunResult) -> None:
+    async def check_all_clear(self, result: RunResult) -> None:
         """Checks that after recovery, dead letters have a finding, and nothing else does except expired jobs."""
         began_s, bound_s = time.monotonic(), self._experiment.members[0].canaries.bound_s
         wrong: dict[tuple[str, str, str], bool] = {}

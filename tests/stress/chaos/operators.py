@@ -83,8 +83,8 @@ class Operators:
         began_s = time.monotonic()
         if await self.command(member, *arguments):
             bound_s = member.canaries.bound_s if destination == STEADY else math.inf
-            said = (time.monotonic(), bound_s, " ".join(arguments[:2]), began_s)
-            self._journal.expected += [ExpectedJob(member.name, destination, id_, *said) for id_ in ids]
+            details = (time.monotonic(), bound_s, " ".join(arguments[:2]), began_s)
+            self._journal.expected += [ExpectedJob(member.name, destination, id_, *details) for id_ in ids]
 
     def reload(self) -> None:
         """Gives the steady destination a new URL."""
@@ -96,7 +96,7 @@ class Operators:
     async def inspect(self) -> StatusSnapshot:
         """Runs `relay status` and returns its findings."""
         began_s = time.monotonic()
-        _, said = await self._fleet.command("status", "--json")
-        lines = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
+        _, output = await self._fleet.command("status", "--json")
+        lines = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
         found = {each.get("database") or "": {(f["code"], f["subject"]) for f in each["findings"]} for each in lines}
         return StatusSnapshot(began_s, time.monotonic(), found)

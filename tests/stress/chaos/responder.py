@@ -175,11 +175,11 @@ class Responder:
             return 204, self._slow_s
         # The generator is seeded per job and request, so that a seed gives the same responses regardless of timing.
         text = f"{self._seed} {arrival.database}{arrival.destination} {arrival.sequence} {time_seen}"
-        dice = random.Random(hashlib.sha256(text.encode()).digest())
-        roll = dice.random()
+        rng = random.Random(hashlib.sha256(text.encode()).digest())
+        roll = rng.random()
         if roll < 0.06:
             return 500, 0.0
         if roll < 0.08:
             return LATE_STATUS, self._hang_s
         slow = self._slow_s > 0 and roll < 0.20
-        return 204, dice.uniform(0.0, self._slow_s) if slow else dice.choice((0.0, 0.0, 0.0, 0.002, 0.01, 0.1))
+        return 204, rng.uniform(0.0, self._slow_s) if slow else rng.choice((0.0, 0.0, 0.0, 0.002, 0.01, 0.1))

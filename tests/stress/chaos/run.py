@@ -47,7 +47,7 @@ async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
     # Half of the runs redrive the dead letters first. The others end with lanes that dead letters still block.
     redrives = random.Random(f"{plan.seed}-drain").random() < 0.5
     await asyncio.gather(*(_drain(each, experiment, result, redrives=redrives) for each in experiment.served()))
-    await standing.judge_all_clear(result)
+    await standing.check_all_clear(result)
     if not isinstance(fleet, CronFleet):
         ended = [*faults.ended, *(name for name in fleet.names if not fleet.alive(name))]
         result.faults += [f"{name} ended by itself" for name in ended]
@@ -55,11 +55,11 @@ async def run(experiment: Experiment, seconds: float) -> oracle.RunResult:
         result.faults.append("no run has ended by itself, although nothing was left to send")
     # Stop the replicas first, because they could deliver a new event while the oracles are reading.
     await fleet.stop()
-    await _judge(experiment, pages, result)
+    await _check(experiment, pages, result)
     result.kills, result.crashes, result.forgotten_claims = faults.kills, faults.crashes, faults.forgotten_claims
     if faults.forgotten_claims:
         result.faults.append(f"crashes of the database forgot {faults.forgotten_claims} claims")
-    _tell(experiment, faults)
+    _report(experiment, faults)
     return result
 
 
@@ -96,7 +96,7 @@ async def _drain(member: AppDatabase, experiment: Experiment, result: oracle.Run
         result.faults.append(f"{where} were neither final nor blocked by a dead job 90 s after the repair")
 
 
-async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], result: oracle.RunResult) -> None:
+async def _check(experiment: Experiment, pages: list[multidb_oracle.Page], result: oracle.RunResult) -> None:
     plan, fleet, journal, arrivals = (
         experiment.plan,
         experiment.fleet,
@@ -105,7 +105,7 @@ async def _judge(experiment: Experiment, pages: list[multidb_oracle.Page], resul
     )
     ended_s = time.monotonic()
     _accept_what_stalls_let_through(experiment)
-    records = {each.name: await _judge_database(each, experiment, result) for each in experiment.members}
+    records = {each.name: await _check_database(each, experiment, result) for each in experiment.members}
     multidb_oracle.check(records, arrivals, pages, result)
     multidb_oracle.check_slots(arrivals, plan.max_in_flight, result)
     liveness.check(journal, arrivals, ended_s, result)
@@ -128,7 +128,7 @@ def _accept_what_stalls_let_through(experiment: Experiment) -> None:
             each.status = 204
 
 
-async def _judge_database(
+async def _check_database(
     member: AppDatabase, experiment: Experiment, result: oracle.RunResult
 ) -> multidb_oracle.Record:
     """Adds one database's oracle results to `result`. Returns the data for the cross-database checks."""
@@ -161,7 +161,7 @@ async def _excuse_leases(connection: AsyncConnection, member: AppDatabase, exper
         experiment.journal.excuses.append(liveness.Exemption(began_s, ended_s, member.name, jobs=jobs))
 
 
-def _tell(experiment: Experiment, faults: FaultInjector) -> None:
+def _report(experiment: Experiment, faults: FaultInjector) -> None:
     fleet, logged = experiment.fleet, experiment.installation.logged
     producers = [each for member in experiment.members for each in (member.canaries, *member.producers)]
     committed, rolled_back = sum(p.committed for p in producers), sum(p.rolled_back for p in producers)

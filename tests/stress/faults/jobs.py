@@ -77,7 +77,7 @@ class Jobs:
         await self.receiver.wait_until(lambda all_: any(a.status == 204 and a.sequence == job for a in all_), within_s)
         return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
 
-    async def judged(self) -> str:
+    async def verify(self) -> str:
         """Checks the received requests against the job table after all jobs are done. Returns a line for the report.
 
         The number of duplicates must not exceed the number of attempts that got no response.

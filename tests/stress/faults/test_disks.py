@@ -39,7 +39,7 @@ async def test_no_job_is_lost_when_the_job_tablespace_is_full(disk: Path, traffi
         await traffic.says("database_away")
         (disk / "ballast").unlink()
     report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-    report(await traffic.judged())
+    report(await traffic.verify())
     await asyncio.to_thread(traffic.server.stop)
     run("umount", str(disk))
 
@@ -71,7 +71,7 @@ async def test_no_job_is_lost_when_the_wal_disk_is_full(disk: Path, traffic: Tra
     await asyncio.to_thread(server.kill)
     await asyncio.to_thread(server.start)
     report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-    report(await traffic.judged())
+    report(await traffic.verify())
     await asyncio.to_thread(server.stop)
     run("umount", str(disk))
 

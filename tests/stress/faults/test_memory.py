@@ -68,7 +68,7 @@ async def test_payloads_of_1_mib_stay_within_the_payload_budget(
     report(await jobs.recovers())
     assert replica.peak_mib() < LIMIT_MIB
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 async def test_large_payloads_for_20_destinations_use_at_most_the_budget_plus_100_mib(
@@ -132,7 +132,7 @@ async def test_claim_that_runs_out_of_memory_does_not_consume_an_attempt(
     await jobs.all_done(replica)
     assert await value(jobs.connection, RELEASED_UNCHARGED)
     assert replica.log.count('"resource": "memory"') == 1
-    await jobs.judged()
+    await jobs.verify()
 
 
 async def test_out_of_memory_kills_consume_attempts_but_lose_no_jobs(
@@ -152,4 +152,4 @@ async def test_out_of_memory_kills_consume_attempts_but_lose_no_jobs(
     assert replica.peak_mib() < LIMIT_MIB
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") <= KILLS + 1
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())

@@ -51,7 +51,7 @@ async def survives(
     with fault:
         await asyncio.sleep(lasts_s)
     report(await traffic.recovers(within_s=within_s))
-    report(await traffic.judged(**how))
+    report(await traffic.verify(**how))
 
 
 @faults(short="partition_longer_than_a_lease")
@@ -79,7 +79,7 @@ async def test_nothing_is_lost_when_database_connections_go_silent(sandbox: Sand
         if MAJOR in BEFORE_TRANSACTION_TIMEOUT:
             # Without transaction_timeout, a silent session holds its row locks until its connection is closed.
             proxy.cut()
-        report(await traffic.judged())
+        report(await traffic.verify())
 
 
 async def test_nothing_is_lost_when_receiver_connections_go_silent(sandbox: Sandbox, server: Postgres, report) -> None:
@@ -90,7 +90,7 @@ async def test_nothing_is_lost_when_receiver_connections_go_silent(sandbox: Sand
             proxy.silence()
         assert proxy.silenced >= 5 * len(REPLICAS)
         report(await traffic.recovers(within_s=RECEIVER_BACK_S))
-        report(await traffic.judged(closes_lost=True))
+        report(await traffic.verify(closes_lost=True))
 
 
 @pytest.mark.parametrize(
@@ -107,4 +107,4 @@ async def test_no_job_is_lost_when_connections_break_during_commit(
         proxy.lose = None
         assert proxy.lost >= 20
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-        report(await traffic.judged())
+        report(await traffic.verify())

@@ -115,4 +115,4 @@ async def test_no_job_is_lost_during_postgresql_faults(trouble: Trouble, traffic
     await traffic.flows()
     await trouble(traffic)
     report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-    report(await traffic.judged())
+    report(await traffic.verify())

@@ -40,7 +40,7 @@ async def test_no_attempt_fails_for_lack_of_descriptors(installation: Installati
     assert await column(jobs.connection, _NOT_SENT) == []
     report(await jobs.recovers())
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 @contextmanager
@@ -66,7 +66,7 @@ async def test_no_attempt_fails_for_lack_of_local_ports(installation: Installati
     assert await column(jobs.connection, _NOT_SENT) == []
     assert installation.log.count('"resources_exhausted", "resource": "local ports"') == 1
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 async def test_a_process_stopped_for_longer_than_a_lease_loses_nothing(
@@ -80,7 +80,7 @@ async def test_a_process_stopped_for_longer_than_a_lease_loses_nothing(
     report(await jobs.recovers())
     await jobs.all_done(replica)
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 async def test_another_replica_takes_over_jobs_from_a_replica_with_a_blocked_event_loop(
@@ -111,7 +111,7 @@ async def test_another_replica_takes_over_jobs_from_a_replica_with_a_blocked_eve
     await eventually(lambda: installation.logged("lease_lost"), "a lost lease", within_s=30)
     await jobs.recovers()
     assert [await stop_replica(each) for each in (blocked, other)] == [0, 0]
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 async def test_hanging_dns_resolver_delays_only_destinations_that_need_it(
@@ -135,7 +135,7 @@ async def test_hanging_dns_resolver_delays_only_destinations_that_need_it(
     assert {*faults} <= {"connect", "deadline", "dns"}
     assert await value(jobs.connection, "SELECT count(*) FROM outbox.job WHERE status = 'dead'") == 0
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 def fakes_time() -> str:
@@ -167,7 +167,7 @@ async def test_clock_jump_of_one_day_does_not_affect_delivery(
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
     assert len(jobs.receiver.completed) == 201
     assert await stop_replica(replica) == 0
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 @pytest.mark.parametrize(
@@ -189,7 +189,7 @@ async def test_unwritable_log_does_not_block_delivery(
     report(await jobs.recovers())
     assert await stop_replica(replica) == 0
     assert '"event"' not in installation.log
-    report(await jobs.judged())
+    report(await jobs.verify())
 
 
 @contextmanager
@@ -210,8 +210,8 @@ async def test_unavailable_trace_collector_does_not_block_delivery_or_shutdown(
     with collector(trouble) as listener:
         # For a hanging collector, the export timeout is much longer than the test's own timeout.
         timeout_s = {"hangs": "600", "is gone": "1"}[trouble]
-        told = {"ENDPOINT": f"http://127.0.0.1:{listener.getsockname()[1]}", "TIMEOUT": timeout_s}
-        installation.environment |= {f"OTEL_EXPORTER_OTLP_{name}": text for name, text in told.items()}
+        variables = {"ENDPOINT": f"http://127.0.0.1:{listener.getsockname()[1]}", "TIMEOUT": timeout_s}
+        installation.environment |= {f"OTEL_EXPORTER_OTLP_{name}": text for name, text in variables.items()}
         installation.environment["OTEL_BSP_SCHEDULE_DELAY"] = "50"
         replica = await installation.spawn()
         await jobs.insert(300)
@@ -223,4 +223,4 @@ async def test_unavailable_trace_collector_does_not_block_delivery_or_shutdown(
             await eventually(lambda: replica.logged("traces_not_exported"), "a complaint", within_s=30)
         assert await stop_replica(replica) == 0
     assert await value(jobs.connection, "SELECT max(attempts) FROM outbox.job") == 1
-    report(await jobs.judged())
+    report(await jobs.verify())

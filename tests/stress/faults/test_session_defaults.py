@@ -45,7 +45,7 @@ async def test_relay_works_with_unfavorable_role_defaults(sandbox: Sandbox, serv
         # With the role's own timeouts, every statement that hit the lock would have timed out.
         assert traffic.installation.logged("database_away") == []
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-        report(await traffic.judged())
+        report(await traffic.verify())
 
 
 async def locked_for_a_second(traffic: Traffic) -> None:
@@ -60,7 +60,7 @@ async def test_relay_works_in_a_latin1_database(sandbox: Sandbox, server: Postgr
     async with start_traffic(sandbox, server, await encoded(server, "LATIN1")) as traffic:
         await traffic.flows(300)
         report(await traffic.recovers(within_s=DATABASE_RECOVERY_S))
-        report(await traffic.judged())
+        report(await traffic.verify())
 
 
 async def test_migrate_rejects_a_sql_ascii_database_and_creates_nothing(server: Postgres) -> None:

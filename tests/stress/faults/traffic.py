@@ -82,7 +82,7 @@ class Traffic:
         await eventually(is_delivered, "a new job to arrive", within_s=round(since_s + within_s - time.monotonic(), 2))
         return f"recovered in {time.monotonic() - since_s:.1f} s (bound {within_s:g} s)"
 
-    async def judged(self, *, closes_lost: bool = False) -> str:
+    async def verify(self, *, closes_lost: bool = False) -> str:
         """Stops the producers, waits for the outbox to drain and runs the oracle. Returns a line for the report.
 
         Set `closes_lost` if the fault may have kept the receiver from noticing that a replica closed a connection. A
@@ -100,8 +100,8 @@ class Traffic:
         async with connected(self.dsn) as connection:
             await oracle.check(connection, self.responder.arrivals, result)
         assert not result.faults, "\n".join(result.faults[:20])
-        said = [line for line in self.installation.log.splitlines() if any(text in line for text in _NEVER_LOGGED)]
-        assert not said, "\n".join(said)
+        logged = [line for line in self.installation.log.splitlines() if any(text in line for text in _NEVER_LOGGED)]
+        assert not logged, "\n".join(logged)
         assert all(replica.is_alive for replica in self.installation.replicas), "a replica has ended"
         return f"{result.jobs} jobs, {result.duplicates} duplicates (bound {len(without_response)})"
 

@@ -68,6 +68,6 @@ def fuzzed_responses(draw: st.DrawFn) -> bytes:
 
 def split_randomly(text: bytes, cuts: int) -> list[bytes]:
     """Splits `text` at up to 8 random positions. `cuts` is the random seed and also determines their number."""
-    dice = random.Random(cuts)
-    places = sorted(dice.randrange(len(text) + 1) for _ in range(cuts % 9))
+    rng = random.Random(cuts)
+    places = sorted(rng.randrange(len(text) + 1) for _ in range(cuts % 9))
     return [text[start:end] for start, end in pairwise([0, *places, len(text)]) if end > start]

@@ -142,5 +142,5 @@ def _well(response: httpx.Response) -> None:
     assert not any(token in response.text for token in TOKENS.values())
     assert response.headers["x-content-type-options"] == "nosniff"
     if response.headers.get("content-type") == "application/json":
-        said: Mapping[str, Any] = response.json()
-        assert response.status_code == 200 or (said.keys() - {"field"} == {"error"} and said["error"])
+        document: Mapping[str, Any] = response.json()
+        assert response.status_code == 200 or (document.keys() - {"field"} == {"error"} and document["error"])

@@ -156,15 +156,15 @@ def test_any_configuration_loads_or_is_rejected_with_an_error_location(fuzz: Fuz
 
 def _use(settings: Settings) -> None:
     """Use the settings as a replica does at startup, and assert that no secret is shown."""
-    said = [repr(settings), str(settings), *warnings(settings)]
+    outputs = [repr(settings), str(settings), *warnings(settings)]
     for destination in settings.resolved_destinations():
-        said.append(repr(destination))
+        outputs.append(repr(destination))
         assert egress.host_error(dial.host(httpx.URL(destination.url))) is None
         build_headers(_JOB, destination, 1)
     with suppress(ConfigError):
         settings.resolved_tokens()
-    said += settings.broken_destinations().values()
-    assert not any(SECRET in text for text in said)
+    outputs += settings.broken_destinations().values()
+    assert not any(SECRET in text for text in outputs)
 
 
 def _explained(text: str) -> None:

@@ -44,12 +44,12 @@ def _bounded(response: Response, text: bytes) -> None:
 def test_response_parses_the_same_however_it_is_split_into_chunks(fuzz: Fuzz) -> None:
     @given(fuzzed_responses(), st.lists(st.integers(1, 2**32), min_size=WAYS - 1, max_size=WAYS - 1))
     def check(text: bytes, cuts: list[int]) -> None:
-        assert len({_judge(text, each) for each in (0, *cuts)}) == 1
+        assert len({_check(text, each) for each in (0, *cuts)}) == 1
 
     fuzz(check, share=0.42, each=WAYS)
 
 
-def _judge(text: bytes, cuts: int) -> int | None:
+def _check(text: bytes, cuts: int) -> int | None:
     result = _read(ResponseReader(), split_randomly(text, cuts))
     count_outcome("unfinished" if result is None else "answers" if isinstance(result, Response) else "faults")
     if result is None:

@@ -69,12 +69,12 @@ def _traces(text: str, _: float) -> None:
 
 
 def _secret(text: str, _: float) -> None:
-    said = ""
+    message = ""
     try:
         assert 24 <= len(secret_bytes("whsec_" + text)) <= 64
     except ValueError as error:
-        said = str(error)
-    assert len(text) < 12 or text not in said
+        message = str(error)
+    assert len(text) < 12 or text not in message
 
 
 def _host(text: str, _: float) -> None:

@@ -22,8 +22,10 @@ RIGHT = {FINDING: range(110, 205), ALERT: range(150, 250)}
 
 
 def faults(shown, periods=PERIODS, *, alerts=True):
-    looks = [Observation(at_s, frozenset(sign for sign in shown if at_s in shown[sign])) for at_s in range(0, 400, 5)]
-    return check(periods, looks, alerts=alerts)
+    observations = [
+        Observation(at_s, frozenset(sign for sign in shown if at_s in shown[sign])) for at_s in range(0, 400, 5)
+    ]
+    return check(periods, observations, alerts=alerts)
 
 
 def test_symptoms_at_the_expected_times_are_not_violations():

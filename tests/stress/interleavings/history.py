@@ -180,11 +180,11 @@ class History:
             found = await reclaim(self._sweep, self._policy)
             self.record.tally["reclaimed"] += len(found)
             self.record.moves.append(f"has reclaimed {[each.id for each in found]}")
-            await self._judge_deaths([each.id for each in found if each.status == "dead"])
+            await self._check_dead_letters([each.id for each in found if each.status == "dead"])
 
         await self._begin(self._actors.sweeper, work, "reclaims", "reclaim", "settle_lanes")
 
-    async def _judge_deaths(self, ids: list[int]) -> None:
+    async def _check_dead_letters(self, ids: list[int]) -> None:
         """Checks that an expired lease only makes a job a dead letter once its attempts exceed `max_attempts`."""
         for id_ in ids:
             row = await (await self._actors.control.execute(_ATTEMPTS, (id_,))).fetchone()

@@ -171,7 +171,7 @@ async def _erase(outbox: Outbox) -> None:
     assert report["changed"] + tenant["deleted"] >= outbox.rows
 
 
-async def _planted(outbox: Outbox) -> None:
+async def _negative_control(outbox: Outbox) -> None:
     """Impersonates a misbehaving relay, which locks the job table and commits a row change together with a NOTIFY."""
     async with await AsyncConnection.connect(outbox.installation.dsn, application_name="relay planted") as connection:
         for _ in range(50):
@@ -182,7 +182,7 @@ async def _planted(outbox: Outbox) -> None:
 
 
 #: An activity that must violate the bounds, to prove that the checks work.
-NEGATIVE_CONTROL = Activity(0, _nothing, _planted)
+NEGATIVE_CONTROL = Activity(0, _nothing, _negative_control)
 ACTIVITIES: Mapping[str, Activity] = {
     "quiet": Activity(0, _nothing, _quiet),
     "backlog": Activity(50_000, _waiting, _drain),

@@ -113,5 +113,5 @@ class PhaseActions:
         self._say(f"the jobs that waited are finished after {time.time() - began_s:.0f} s")
 
     async def _operate(self, *arguments: str) -> None:
-        said = await self._production.replicas.command(*arguments)
-        self._say(f"relay {' '.join(arguments)}: {' '.join(said.split())}")
+        output = await self._production.replicas.command(*arguments)
+        self._say(f"relay {' '.join(arguments)}: {' '.join(output.split())}")

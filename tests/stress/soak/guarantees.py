@@ -93,9 +93,9 @@ def check(
             accepted[job] = request
             result.slow += _is_slow(request)
             result.waits_s.setdefault(job, request.ended_s - job.inserted_s)
-    _judge_delivery(jobs, seen, result)
+    _check_delivery(jobs, seen, result)
     result.broken["late"] = [job.id for job, wait_s in result.waits_s.items() if _is_late(job, wait_s, day)]
-    _judge_traces(accepted, spans, result)
+    _check_traces(accepted, spans, result)
     return result
 
 
@@ -113,7 +113,7 @@ def _is_late(job: Job, wait_s: float, day: Sequence[PhaseRun]) -> bool:
     return wait_s - excused_s > LATE_S
 
 
-def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], result: GuaranteeResult) -> None:
+def _check_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], result: GuaranteeResult) -> None:
     in_time = [replace(each, is_accepted=False) if _is_slow(each.source) else each for each in seen]
     result.duplicates = len(oracle.duplicates(seen))
     result.broken["lost"] = oracle.lost(seen, (each.id for each in jobs))
@@ -122,7 +122,7 @@ def _judge_delivery(jobs: Iterable[Job], seen: Sequence[oracle.Request], result:
     result.broken["overlaps"] = [later.job for _, later in oracle.overlaps(seen)]
 
 
-def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], result: GuaranteeResult) -> None:
+def _check_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], result: GuaranteeResult) -> None:
     delivering = {
         int(each.attributes["messaging.message.id"]): each
         for each in spans
@@ -133,9 +133,9 @@ def _judge_traces(accepted: Mapping[Job, Request], spans: Iterable[Span], result
             continue
         span = delivering.get(job.id)
         # Requests to tenant endpoints must not include the trace context.
-        told = None if span is None or job.receiver in TENANTS else _context(span.trace_id, span.span_id)
+        expected = None if span is None or job.receiver in TENANTS else _context(span.trace_id, span.span_id)
         links = [_context(each.trace_id, each.span_id) for each in span.links] if span else []
-        if links == [job.traceparent[:-3]] and (request.traceparent and request.traceparent[:-3]) == told:
+        if links == [job.traceparent[:-3]] and (request.traceparent and request.traceparent[:-3]) == expected:
             result.traced += 1
         else:
             result.broken["untraced"].append(job.id)

@@ -23,7 +23,7 @@ class Monitor:
     """Collects symptoms (findings, alerts and errors), gauge readings, and the trace spans of delivery attempts."""
 
     def __init__(self, production: Production, timeline: Timeline) -> None:
-        self.looks: list[Observation] = []
+        self.observations: list[Observation] = []
         self.readings: list[tuple[float, Gauges]] = []
         self.spans: list[Span] = []
         self._production, self._timeline = production, timeline
@@ -33,7 +33,7 @@ class Monitor:
         """Polls until the task is canceled."""
         while True:
             await asyncio.sleep(_EVERY_S)
-            await self._look()
+            await self._observe()
             await self._read_gauges()
             self.take_spans()
 
@@ -44,15 +44,15 @@ class Monitor:
         collector.spans.clear()
         collector.headers.clear()
 
-    async def _look(self) -> None:
+    async def _observe(self) -> None:
         began_s, signs = time.time(), await self._signs()
-        before = self.looks[-1].signs if self.looks else frozenset()
+        before = self.observations[-1].signs if self.observations else frozenset()
         for sign in sorted(before - signs.keys()):
             self._timeline.say(sign, "-")
         for sign in sorted(signs.keys() - before):
             self._timeline.say(f"{sign}: {signs[sign]}", "+")
         # Use the poll's midpoint, so that a poll that spans two phases is assigned to the phase that it mostly saw.
-        self.looks.append(Observation((began_s + time.time()) / 2, frozenset(signs)))
+        self.observations.append(Observation((began_s + time.time()) / 2, frozenset(signs)))
 
     async def _signs(self) -> dict[str, str]:
         production = self._production

@@ -72,24 +72,24 @@ class Run:
 
     async def judge(self) -> None:
         """Checks the symptoms, guarantees, gauges and logs after `live` has finished."""
-        self._judge_signs()
-        await self._judge_promises()
-        self._judge_gauges()
+        self._check_symptoms()
+        await self._check_guarantees()
+        self._check_gauges()
         warnings, faults = self._production.replicas.complaints()
         self._report(f"warnings: {', '.join(f'{name} {n}' for name, n in warnings.most_common()) or 'none'}")
         self.faults += [f"the replicas logged {name} {times} times" for name, times in faults.items()]
 
-    def _judge_signs(self) -> None:
+    def _check_symptoms(self) -> None:
         alerts = self._production.prometheus is not None
-        self.faults += symptoms.check(self._periods, self._watch.looks, alerts=alerts)
+        self.faults += symptoms.check(self._periods, self._watch.observations, alerts=alerts)
         demanded = [sign for each in self._periods for sign in symptoms.required_symptoms(each, alerts=alerts)]
         others = [sign for each in self._periods for sign in each.phase.must if sign not in demanded]
         self._report(f"demanded: {', '.join(demanded) or 'no sign'}")
         if others:
             self._report(f"not demanded in this form of the day: {', '.join(others)}")
-        self._report(f"shown: {', '.join(sorted({sign for each in self._watch.looks for sign in each.signs}))}")
+        self._report(f"shown: {', '.join(sorted({sign for each in self._watch.observations for sign in each.signs}))}")
 
-    async def _judge_promises(self) -> None:
+    async def _check_guarantees(self) -> None:
         jobs = [Job(*row) for row in await run(self._production.dsn, "SELECT * FROM shop.ledger ORDER BY job_id")]
         requests = self._production.receivers.requests()
         result = guarantees.check(jobs, requests, self._watch.spans, self._periods)
@@ -100,9 +100,9 @@ class Run:
             "traced": result.traced, **{name: len(some) for name, some in result.broken.items()},
         }  # fmt: skip
         self._report(", ".join(f"{name} {value}" for name, value in figures.items()))
-        self._tell_waits(result)
+        self._report_waits(result)
 
-    def _tell_waits(self, result: GuaranteeResult) -> None:
+    def _report_waits(self, result: GuaranteeResult) -> None:
         self._report(f"{'inserted in':12}{'jobs':>8}{'accepted after, p50':>21}{'p99':>10}{'most':>10}")
         for each in self._periods:
             waits_s = [s for job, s in result.waits_s.items() if each.began_s <= job.inserted_s < each.ended_s]
@@ -110,7 +110,7 @@ class Run:
                 times = f"{statistics.median(waits_s):19.2f} s{p99(waits_s):8.2f} s{max(waits_s):8.2f} s"
                 self._report(f"{each.phase.name:12}{len(waits_s):8}{times}")
 
-    def _judge_gauges(self) -> None:
+    def _check_gauges(self) -> None:
         readings, evening = self._watch.readings, self._periods[-1]
         self.faults += gauges.check_limits([each for _, each in readings])
         lasted_s = evening.ended_s - evening.began_s

@@ -11,7 +11,7 @@ from tests.stress.soak.phases import PhaseRun
 _OUTLASTS_S, _ALERT_OUTLASTS_S = 10.0, 60.0
 _RANGES_S = {"RelayDeadLettersGrowing": 900.0}
 # A symptom is only required if the phase leaves at least this much time to observe it.
-_LOOK_S = 10.0
+_POLL_S = 10.0
 
 
 @dataclass(frozen=True)
@@ -33,30 +33,30 @@ def required_symptoms(period: PhaseRun, *, alerts: bool) -> dict[str, float]:
     return {
         sign: at_s
         for sign, at_s in from_s.items()
-        if at_s + _LOOK_S <= period.ended_s and (alerts or not is_alert(sign))
+        if at_s + _POLL_S <= period.ended_s and (alerts or not is_alert(sign))
     }
 
 
-def check(periods: Sequence[PhaseRun], looks: Sequence[Observation], *, alerts: bool) -> list[str]:
+def check(periods: Sequence[PhaseRun], observations: Sequence[Observation], *, alerts: bool) -> list[str]:
     """Returns a message for each symptom that was missing or unexpected in a phase."""
     return [
         message
         for period in periods
-        for message in (*_missing(period, looks, alerts=alerts), *_unexpected(period, periods, looks))
+        for message in (*_missing(period, observations, alerts=alerts), *_unexpected(period, periods, observations))
     ]
 
 
-def _missing(period: PhaseRun, looks: Sequence[Observation], *, alerts: bool) -> Iterator[str]:
+def _missing(period: PhaseRun, observations: Sequence[Observation], *, alerts: bool) -> Iterator[str]:
     for sign, from_s in required_symptoms(period, alerts=alerts).items():
-        due = [each for each in looks if from_s <= each.at_s < period.ended_s]
+        due = [each for each in observations if from_s <= each.at_s < period.ended_s]
         without = [each for each in due if sign not in each.signs]
         if without or not due:
             since = f"from second {from_s - period.began_s:.0f} on"
             yield f"{period.phase.name}: {sign} must show {since}, and {len(without)} of {len(due)} looks lacked it"
 
 
-def _unexpected(period: PhaseRun, periods: Sequence[PhaseRun], looks: Sequence[Observation]) -> Iterator[str]:
-    own = (each for each in looks if period.began_s <= each.at_s < period.ended_s)
+def _unexpected(period: PhaseRun, periods: Sequence[PhaseRun], observations: Sequence[Observation]) -> Iterator[str]:
+    own = (each for each in observations if period.began_s <= each.at_s < period.ended_s)
     found = Counter(sign for each in own for sign in each.signs if not _is_allowed(sign, each.at_s, periods))
     for sign, times in sorted(found.items()):
         yield f"{period.phase.name}: {sign} has no place here, and showed at {times} looks"

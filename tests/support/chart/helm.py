@@ -85,8 +85,8 @@ class Helm4:
         """Implements `Engine.lint`."""
         report = chart.lint(CHART, dict(values), strict=True, namespace=NAMESPACE)
         information = 1
-        said = [str(each["error"]) for each in report["messages"] if each["severity"] != information]
-        return [*said, *map(str, report["errors"])]
+        errors = [str(each["error"]) for each in report["messages"] if each["severity"] != information]
+        return [*errors, *map(str, report["errors"])]
 
 
 class Helm3:

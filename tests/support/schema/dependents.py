@@ -88,12 +88,12 @@ async def assert_dependents_work(connection: Connection, uses: list[str]) -> Non
 
 def _on_function(name: str) -> Iterator[tuple[str, str]]:
     for kind, (definition, use) in _KINDS.items():
-        it = f"own.{name}_{kind}"
-        yield definition.format(it=it, call=f"outbox.{name}({CALLS[name]})"), use.format(it=it)
+        qualified = f"own.{name}_{kind}"
+        yield definition.format(it=qualified, call=f"outbox.{name}({CALLS[name]})"), use.format(it=qualified)
 
 
 def _on_columns(table: str, columns: str) -> Iterator[tuple[str, str]]:
     query = f"SELECT ROW({columns})::text FROM outbox.{table} LIMIT 1"  # noqa: S608
     for kind, (definition, use) in _KINDS.items():
-        it = f"own.{table}_{kind}"
-        yield definition.format(it=it, call=f"({query})"), use.format(it=it)
+        qualified = f"own.{table}_{kind}"
+        yield definition.format(it=qualified, call=f"({query})"), use.format(it=qualified)

@@ -126,9 +126,9 @@ def test_httpx_auth_changes_the_config_fingerprint():
     ],
 )
 async def test_unusable_auth_callable_is_reported_with_its_name_and_the_cause(sender, name, why):
-    said = sender.authenticators.load(Receiver().destination(auth=HttpxAuth(name, json.dumps({"key": HIDDEN}))))
-    assert said.startswith(f"{name} {why}")
-    assert HIDDEN not in said
+    message = sender.authenticators.load(Receiver().destination(auth=HttpxAuth(name, json.dumps({"key": HIDDEN}))))
+    assert message.startswith(f"{name} {why}")
+    assert HIDDEN not in message
 
 
 async def test_only_commands_that_send_or_check_import_the_auth_module(installation, receiver):
@@ -237,8 +237,8 @@ async def test_documented_login_flow_shares_its_token_and_renews_it_once_when_re
     ],
 )
 def test_ping_shows_only_the_scheme_names_from_www_authenticate(header, schemes):
-    said = describe_auth_challenge(Response(401, {"www-authenticate": header}, b""), [HIDDEN])
-    assert said == (f"The receiver asks for the authentication scheme {schemes}." if schemes else "")
+    message = describe_auth_challenge(Response(401, {"www-authenticate": header}, b""), [HIDDEN])
+    assert message == (f"The receiver asks for the authentication scheme {schemes}." if schemes else "")
 
 
 @pytest.mark.needs("lighttpd")

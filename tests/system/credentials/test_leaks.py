@@ -37,12 +37,16 @@ COMMANDS = (("check",), ("dead", "list", "--json"), ("ping", "url"))
 
 async def repeat(arrival: Arrival) -> web.StreamResponse:
     """Echoes the request's target and header values in every encoding, with status 500."""
-    said = [arrival.target, *arrival.target.split("/"), *(word for v in arrival.headers.values() for word in v.split())]
+    echoed = [
+        arrival.target,
+        *arrival.target.split("/"),
+        *(word for v in arrival.headers.values() for word in v.split()),
+    ]
     if arrival.headers.get("Authorization", "").startswith("Basic "):
-        said.append(base64.b64decode(arrival.headers["Authorization"][6:]).decode().partition(":")[2])
+        echoed.append(base64.b64decode(arrival.headers["Authorization"][6:]).decode().partition(":")[2])
     # Put credentials first, because the relay stores only the first 4 KiB.
-    said.sort(key=lambda each: "secret" not in each and "token" not in each and "password" not in each)
-    return web.Response(status=500, text="\n".join(form for each in said for form in secret_encodings(each)))
+    echoed.sort(key=lambda each: "secret" not in each and "token" not in each and "password" not in each)
+    return web.Response(status=500, text="\n".join(form for each in echoed for form in secret_encodings(each)))
 
 
 def destinations(installation: Installation, receiver: Receiver, identity: Receiver) -> dict[str, dict[str, object]]:

@@ -84,7 +84,7 @@ async def test_advice_that_could_enable_delivery_from_a_copy_first_suggests_rela
     installation.configure({"other": {"url": receiver.url("/staging")}})
     await installation.command("check")
 
-    said = " ".join(" ".join(installation.outputs).split())
+    output = " ".join(" ".join(installation.outputs).split())
     for advice in (
         "restore that key",
         "add the missing key",
@@ -92,7 +92,7 @@ async def test_advice_that_could_enable_delivery_from_a_copy_first_suggests_rela
         "add the section",
         "configure each one here",
     ):
-        assert f"`relay disarm-copy DBNAME`; otherwise {advice}" in said
+        assert f"`relay disarm-copy DBNAME`; otherwise {advice}" in output
 
 
 def billing(receiver, path):

@@ -140,8 +140,8 @@ async def test_missing_encryption_key_is_reported_and_the_job_waits_without_usin
     [tenant] = await seed(connection, receiver, 1)
     job = await insert(connection, tenant)
     lacking = await installation.start()
-    said = await lacking.event("endpoint_unusable")
-    assert f"the key {OLD_KEYRING.ids[0]}, which is not in endpoints.keys" in said["why"]
+    event = await lacking.event("endpoint_unusable")
+    assert f"the key {OLD_KEYRING.ids[0]}, which is not in endpoints.keys" in event["why"]
     await add(connection, "other", receiver.url("/other"))
     await wait_for_status(connection, await insert(connection, "other"), "done")
     checked = await installation.command("check")

@@ -25,8 +25,8 @@ async def proxy(installation):
     async with ConnectProxy() as found:
         installation.environment |= {"PROXY": found.url, "TOKEN": TOKEN}
         yield found
-    said = json.dumps([installation.outputs, *([each.events, each.stray] for each in installation.replicas)])
-    assert [each for each in (PASSWORD, CREDENTIALS.decode()) if each in said] == []
+    logged = json.dumps([installation.outputs, *([each.events, each.stray] for each in installation.replicas)])
+    assert [each for each in (PASSWORD, CREDENTIALS.decode()) if each in logged] == []
 
 
 @pytest.fixture
@@ -140,8 +140,8 @@ async def test_test_deliveries_from_the_api_portal_and_cli_all_use_the_proxy(
         async def try_each():
             responses = await call(f"endpoints/{name}/test"), await client.post(page, data=form, follow_redirects=True)
             done = await installation.command("endpoint", "test", name)
-            told = " ".join([*(each.text for each in responses), done.output, done.error])
-            assert not re.search(rf"(?i)proxy|:{proxy.port}|{PASSWORD}", told)
+            output = " ".join([*(each.text for each in responses), done.output, done.error])
+            assert not re.search(rf"(?i)proxy|:{proxy.port}|{PASSWORD}", output)
             return [*(each.status_code for each in responses), done.code]
 
         assert await try_each() == [200, 200, 0]

@@ -45,8 +45,8 @@ def credentials(way: str) -> dict[str, str]:
 async def repeat(arrival: Arrival) -> web.StreamResponse:
     """Echoes the request and the receiver's signing secret in several encodings."""
     way = arrival.headers["X-Way"]
-    said = [arrival.target, arrival.path, arrival.headers["Authorization"], *credentials(way).values()]
-    text = "\n".join(form for each in said for form in secret_encodings(each))
+    echoed = [arrival.target, arrival.path, arrival.headers["Authorization"], *credentials(way).values()]
+    text = "\n".join(form for each in echoed for form in secret_encodings(each))
     if arrival.path.startswith("/moved"):
         return web.Response(status=308, text=text, headers={"Location": f"{arrival.target}&again"})
     return web.Response(status=500, reason=arrival.target, text=text, headers={"Retry-After": arrival.path})

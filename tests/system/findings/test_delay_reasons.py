@@ -20,9 +20,9 @@ _NAMES = ("failing", "paused", "scheduled", "dying", "redriven", "replayed", "un
 
 @pytest.mark.slow
 async def test_job_show_command_reports_the_actual_reason_for_each_delay(installation, receiver, connection, seed):
-    dice = random.Random(seed)
-    failures = {"/failing": dice.randint(1, 3), "/dying": 1}
-    refusal, responses, seen = dice.choice([400, 404, 422, 500]), {}, Counter()
+    rng = random.Random(seed)
+    failures = {"/failing": rng.randint(1, 3), "/dying": 1}
+    refusal, responses, seen = rng.choice([400, 404, 422, 500]), {}, Counter()
 
     async def respond(arrival):
         seen[arrival.path] += 1
@@ -39,11 +39,11 @@ async def test_job_show_command_reports_the_actual_reason_for_each_delay(install
     await installation.succeed("pause", "paused", "--why", "maintenance")
     ids = {
         name: await insert(name, 1 if name == "dying" else None)
-        for name in dice.sample(_NAMES, len(_NAMES))
+        for name in rng.sample(_NAMES, len(_NAMES))
         if name != "scheduled"
     }
     ids |= {"behind": await insert("failing"), "behind the dead": await insert("dying")}
-    ids["scheduled"] = await insert("scheduled", in_s=dice.uniform(0.7, 1.5))
+    ids["scheduled"] = await insert("scheduled", in_s=rng.uniform(0.7, 1.5))
     await until(connection, _HAS_WAITED, ids["scheduled"])
     await installation.start_two()
     await until(connection, _ARE, "dead", [ids["dying"]])
@@ -55,16 +55,18 @@ async def test_job_show_command_reports_the_actual_reason_for_each_delay(install
     await receiver.wait_until(lambda _: seen["/replayed"] == 2)
     await until(connection, _ARE, "done", list(ids.values()))
 
-    told = {}
+    explanations = {}
     for name, job_id in ids.items():
         story = json.loads(await installation.succeed("job", "show", str(job_id), "--json"))["job"]["story"]
         assert [(each["attempt"], each["status"]) for each in story["requests"]] == responses[job_id], name
         assert sum(each["duration_s"] for each in story["waits"]) <= story["took_s"] + 1e-5, name
         # Ignore `unknown` waits: no replica ran at first, and a busy machine can delay any job.
-        told[name] = [(each["reason"], each["job_id"]) for each in story["waits"] if each["reason"] != "unknown"]
+        explanations[name] = [
+            (each["reason"], each["job_id"]) for each in story["waits"] if each["reason"] != "unknown"
+        ]
         if name == "unserved":
             assert [each["text"] for each in story["waits"]] == ["waited to be sent"]
-    assert told == {
+    assert explanations == {
         "failing": [("failures", None)],
         "behind": [("earlier_job", ids["failing"])],
         "paused": [("paused", None)],

@@ -25,8 +25,8 @@ async def test_failing_destination_logs_one_event_at_first_failure_and_one_at_re
     await harness.until(ALL_DONE)
 
     assert (await harness.replica.event("destination_recovered"))["attempts"] == 71
-    told = [each["event"] for each in harness.replica.events if each["event"].startswith("destination_")]
-    assert told == ["destination_failing", "destination_recovered"]
+    events = [each["event"] for each in harness.replica.events if each["event"].startswith("destination_")]
+    assert events == ["destination_failing", "destination_recovered"]
 
 
 async def test_dashboard_and_status_still_show_the_last_error_after_a_replica_restart(harness):

@@ -90,17 +90,17 @@ async def test_no_output_of_the_relay_contains_a_secret(
     replica = await installation.start()
     await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status <> 'dead'")
     jobs = await column(connection, "SELECT id FROM outbox.job ORDER BY id")
-    said = await read_pages(f"http://127.0.0.1:{port}", jobs)
+    outputs = await read_pages(f"http://127.0.0.1:{port}", jobs)
     shown = (("job", "show", str(jobs[0])), ("job", "show", str(jobs[-1]), "--json"))
     for done in await asyncio.gather(*(installation.command(*verb) for verb in (*VERBS, *shown))):
-        said.append(done.output + done.error)
+        outputs.append(done.output + done.error)
     await replica.event("traces_not_exported")
     assert await replica.stop() == 0
     assert replica.logged("attempt_crashed")
-    said += [json.dumps(each, ensure_ascii=False) for each in replica.events]
+    outputs += [json.dumps(each, ensure_ascii=False) for each in replica.events]
     installation.replicas.clear()  # it logged the expected crash
 
-    found = "\n".join(said)
+    found = "\n".join(outputs)
     for seen in (
         "Connection refused",
         "X-A",

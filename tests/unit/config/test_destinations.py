@@ -196,11 +196,11 @@ def test_overlap_warnings_name_every_overlapping_destination(subscriptions: list
         name: DestinationSettings.model_validate({"url": f"https://x.example/{name}", "topics": topics})
         for name, topics in named.items()
     }
-    said = " ".join(overlap_warnings(destinations))
-    if "more destination" in said:
+    text = " ".join(overlap_warnings(destinations))
+    if "more destination" in text:
         return
     meeting = {a for a, b in permutations(named, 2) if meet(named[a], named[b])}
-    assert set(re.findall(r"destinations\.(\w+)", said)) == meeting
+    assert set(re.findall(r"destinations\.(\w+)", text)) == meeting
 
 
 @pytest.mark.slow

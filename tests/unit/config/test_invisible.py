@@ -25,8 +25,8 @@ def test_no_break_space_is_reported_with_its_line_and_column(refused: LoadErrors
         line, column = FILE.count("\n", 0, index) + 1, index - FILE.rfind("\n", 0, index)
         text = f"{FILE[:index]}\xa0{FILE[index + 1 :]}"
         # Python parses a number despite a no-break space, so the unknown key `missing` forces an error.
-        [said] = refused(f"{text}missing: 1\n".encode())
-        assert said.startswith(f"relay.yaml:{line}: no-break space (U+00A0) in column {column}; {SPACE}")
+        [message] = refused(f"{text}missing: 1\n".encode())
+        assert message.startswith(f"relay.yaml:{line}: no-break space (U+00A0) in column {column}; {SPACE}")
 
 
 @pytest.mark.parametrize(

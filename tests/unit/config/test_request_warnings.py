@@ -79,8 +79,8 @@ def test_value_repeated_through_yaml_aliases_gets_only_one_warning(loaded: Load)
 
 
 def test_command_line_filter_warns_about_an_unquoted_phone_number() -> None:
-    told: list[str] = []
-    read_filter("--filter", "{path: $.to, eq: +4915112345678}", told.append)
-    assert [each.partition(";")[0] for each in told] == [
+    messages: list[str] = []
+    read_filter("--filter", "{path: $.to, eq: +4915112345678}", messages.append)
+    assert [each.partition(";")[0] for each in messages] == [
         "--filter:1: eq: is read as a number, which changes its formatting"
     ]

@@ -30,8 +30,8 @@ with socket.create_server(("127.0.0.1", 0)) as server:
 @pytest.mark.skipif(VARIABLE in os.environ, reason="the measurement that is running would take the data")
 def test_killed_command_still_saves_coverage_data(tmp_path: Path) -> None:
     environment = environment_with(**{VARIABLE: str(tmp_path)})
-    said = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, cwd=tmp_path)
-    pid, code = map(int, said.split())
+    output = subprocess.check_output([sys.executable, "-c", PROGRAM], env=environment, cwd=tmp_path)
+    pid, code = map(int, output.split())
     combined = Coverage(tmp_path / "combined")
     combined.combine([str(each) for each in tmp_path.glob(f"data.*pid{pid}.*")])
     assert code == -9

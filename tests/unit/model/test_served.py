@@ -9,10 +9,10 @@ SHOP, MAIL, POST, BANK = (Destination(name, "http://127.0.0.1/") for name in ("s
 
 
 def test_watcher_gets_the_names_of_added_changed_and_removed_destinations() -> None:
-    served, told = ServedDestinations([SHOP, MAIL, POST]), []
-    served.watch(told.append)
+    served, notified = ServedDestinations([SHOP, MAIL, POST]), []
+    served.watch(notified.append)
     served.replace([replace(SHOP), replace(MAIL, secrets=(b"new",)), BANK])
-    assert told == [["mail", "bank", "post"]]
+    assert notified == [["mail", "bank", "post"]]
 
 
 def test_watchers_are_called_after_the_destinations_are_replaced() -> None:

@@ -59,9 +59,9 @@ async def dashboard_metrics_and_trace(release: HelmRelease) -> None:
     command = page.command("port-forward", page.EXAMPLES).replace(" 8080", " :8080")  # any free local port
     async with release.terminal.started(command) as forward:
         assert forward.stdout is not None
-        said = (await forward.stdout.readline()).decode()
-        address = re.search(r"127\.0\.0\.1:\d+", said)
-        assert address, said
+        line = (await forward.stdout.readline()).decode()
+        address = re.search(r"127\.0\.0\.1:\d+", line)
+        assert address, line
         async with httpx.AsyncClient(base_url=f"http://{address[0]}", trust_env=False, timeout=60) as browser:
             form = await browser.get("/admin/", follow_redirects=True)
             hidden = dict(re.findall(r'type="hidden" name="(\w+)" value="(.*?)"', form.text))

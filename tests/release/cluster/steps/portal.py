@@ -54,8 +54,8 @@ async def _forwarded(release: HelmRelease, service: str, port: str) -> AsyncIter
         f"kubectl --namespace outbox port-forward service/{service} :{port}"
     ) as forward:
         assert forward.stdout is not None
-        said = (await forward.stdout.readline()).decode()
-        address = re.search(r"127\.0\.0\.1:\d+", said)
-        assert address, said
+        line = (await forward.stdout.readline()).decode()
+        address = re.search(r"127\.0\.0\.1:\d+", line)
+        assert address, line
         async with httpx.AsyncClient(base_url=f"http://{address[0]}", trust_env=False, timeout=60) as client:
             yield client
