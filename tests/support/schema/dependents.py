@@ -19,6 +19,7 @@ CALLS = {
     "capture_snapshot": "ROW(1)::own.orders",
     "skip_capture": "'own.orders'",
     "stop_capture": "'own.orders'",
+    "set_strict_mode": "'off'",
 }
 #: The tables that have documented columns.
 TABLES = ("job", "endpoint", "topic")
@@ -41,7 +42,7 @@ _PREPARE = f"""
 DO $$ BEGIN CREATE ROLE {USER}; EXCEPTION WHEN duplicate_object THEN END $$;
 CREATE SCHEMA own AUTHORIZATION {USER};
 GRANT USAGE ON SCHEMA outbox TO {USER};
-GRANT SELECT, INSERT ON ALL TABLES IN SCHEMA outbox TO {USER};
+GRANT SELECT, INSERT, DELETE ON ALL TABLES IN SCHEMA outbox TO {USER};
 CREATE TABLE own.orders (id int PRIMARY KEY);
 ALTER TABLE own.orders OWNER TO {USER};
 """
