@@ -12,7 +12,8 @@ from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).parents[2]
 PATTERNS = ("*.md", "docs/**/*.md", "docs/images/*", "schema/*.md", "schema/*.sql", "charts/*/*.md",
-            "charts/*/rules/*", "tests/*.md", "charts/*/dashboards/*", "relay/engine/__init__.py")  # fmt: skip
+            "charts/*/rules/*", "tests/*.md", "charts/*/dashboards/*", "relay/engine/__init__.py",
+            "examples/*.py")  # fmt: skip
 # The search treats each query word as a prefix and skips its own stop word filter, so "not" would match
 # "notifications". Treating these words as separators removes them from queries as well as from the index. "relay" is
 # a prefix of every metric and alert name, so those lists would be the top results of any query that contains it.
