@@ -9,7 +9,7 @@ declares only the ones it needs:
         length: Length,  # --length short|full; the default is full, as used for published results
         seed: int,  # --seed N; the default is a random seed, which is printed
         only: Sequence[str] = PARTS,  # --only PART...; the default is also the list of choices
-        jobs: Annotated[int, "per round"] = 5_000,  # other parameters are int, float, str or bool options
+        jobs: Annotated[int, "jobs per round"] = 5_000,  # other parameters are int, float, str or bool options
         commit_ms: int | None = None,  # --commit-ms N
     ) -> Figures:
 
@@ -34,42 +34,58 @@ from tests.support.scenario import Length, length_name
 
 def _option(parameter: inspect.Parameter) -> dict[str, Any]:
     """Returns the `add_argument` keyword arguments for a parameter of `measure`."""
-    default, kind, about = parameter.default, parameter.annotation, ""
+    default, kind, help_text = parameter.default, parameter.annotation, ""
     match parameter.name:
         case "length":
-            return {"type": length_name, "choices": ("short", "full"), "default": "full", "help": "full by default"}
+            return {
+                "type": length_name,
+                "choices": ("short", "full"),
+                "default": "full",
+                "help": "short is a quick check; full produces the published results (default: full)",
+            }
         case "seed":
-            return {"type": int, "default": random.randrange(1_000_000), "help": "a new one by default"}
+            return {
+                "type": int,
+                "default": random.randrange(1_000_000),
+                "help": "the random seed (default: a new seed)",
+            }
         case "only":
-            return {"nargs": "+", "choices": list(default), "default": default, "help": "all parts by default"}
+            return {
+                "nargs": "+",
+                "choices": list(default),
+                "default": default,
+                "help": "run only these parts (default: all)",
+            }
     if get_origin(kind) is Annotated:
-        kind, about = get_args(kind)
+        kind, help_text = get_args(kind)
     if kind is bool:
-        return {"action": "store_true", "help": about}
+        return {"action": "store_true", "help": help_text}
     [kind] = set(get_args(kind) or [kind]) - {type(None)}
-    notes = [about, "" if default is None else f"{default} by default"]
-    return {"type": kind, "default": default, "help": "; ".join(filter(None, notes))}
+    notes = [help_text, "" if default is None else f"(default: {default})"]
+    return {"type": kind, "default": default, "help": " ".join(filter(None, notes))}
 
 
-def _options(parser: argparse.ArgumentParser, measure: Callable[..., object], words: Sequence[str]) -> dict[str, Any]:
+def _options(
+    parser: argparse.ArgumentParser, measure: Callable[..., object], arguments: Sequence[str]
+) -> dict[str, Any]:
     """Adds an option for each parameter of `measure`, and returns the values of all options."""
     parameters = inspect.signature(measure, eval_str=True).parameters
     for parameter in parameters.values():
         parser.add_argument(f"--{parameter.name.replace('_', '-')}", **_option(parameter))
-    if "--length" in words and "length" not in parameters:
+    if "--length" in arguments and "length" not in parameters:
         parser.error("this benchmark has one length: leave out QUICK=1 or --length")
-    options = vars(parser.parse_args(words))
+    options = vars(parser.parse_args(arguments))
     if "length" in options:
         options["length"] = Length(options["length"])
     return options
 
 
-def main(words: Sequence[str]) -> int:
+def main(arguments: Sequence[str]) -> int:
     """Runs a benchmark. Exits with 1 if it finds incorrect behavior, and with 2 for invalid arguments."""
-    if not words or words[0].startswith("-"):
+    if not arguments or arguments[0].startswith("-"):
         print(listing())
         return 0
-    name, *rest = words
+    name, *rest = arguments
     parser = argparse.ArgumentParser(f"python -m benchmarks {name}", formatter_class=argparse.RawTextHelpFormatter)
     if name in TESTS:
         parser.exit(2, f"{name} is a test now: .venv/bin/pytest {TESTS[name]}\n")
@@ -77,21 +93,21 @@ def main(words: Sequence[str]) -> int:
         parser.exit(2, f"no benchmark is named {name!r}; choose from: {', '.join(BENCHMARKS)}\n")
     module = importlib.import_module(f"benchmarks.{BENCHMARKS[name].module}")
     parser.description = module.__doc__
-    parser.add_argument("--json", action="store_true", help="end with a line of JSON")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON on the last line")
     options = _options(parser, module.measure, rest)
     as_json = options.pop("json")
     if "seed" in options:
         print(f"repeat with --seed {options['seed']}", flush=True)
 
-    figures = module.measure(**options)
-    if inspect.iscoroutine(figures):
-        figures = asyncio.run(figures)
-    faults = figures.get("faults", [])
-    for sentence in faults:
-        print(f"FAILED: {sentence}")
+    results = module.measure(**options)
+    if inspect.iscoroutine(results):
+        results = asyncio.run(results)
+    errors = results.get("faults", [])
+    for message in errors:
+        print(f"FAILED: {message}")
     if as_json:
-        print(json.dumps({"ok": not faults, **figures}))
-    return 1 if faults else 0
+        print(json.dumps({"ok": not errors, **results}))
+    return 1 if errors else 0
 
 
 if __name__ == "__main__":

@@ -39,9 +39,9 @@ async def with_aiohttp(url: str, jobs: int, in_flight: int, body: bytes) -> None
 
         async def work() -> None:
             for key in keys:
-                async with asyncio.timeout(15), session.post(url, data=body, headers=_headers(key)) as answer:
-                    await answer.read()
-                    assert answer.status == 204
+                async with asyncio.timeout(15), session.post(url, data=body, headers=_headers(key)) as response:
+                    await response.read()
+                    assert response.status == 204
 
         await asyncio.gather(*(work() for _ in range(in_flight)))
 
@@ -54,8 +54,8 @@ async def with_sender(url: str, jobs: int, in_flight: int, body: bytes) -> None:
 
         async def work() -> None:
             for key in keys:
-                answer = await sender.send(destination, _headers(key), body)
-                assert isinstance(answer, Response)
+                response = await sender.send(destination, _headers(key), body)
+                assert isinstance(response, Response)
 
         await asyncio.gather(*(work() for _ in range(in_flight)))
 

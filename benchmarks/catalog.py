@@ -58,7 +58,7 @@ BENCHMARKS = {
     "life": Benchmark("PostgreSQL's cost of inserting, delivering and deleting a job", "compare.life"),
     "wal": Benchmark("total WAL per job, including checkpoints and vacuum", "storage.wal"),
     "payloads": Benchmark("WAL and disk space per job, by payload size and compression", "storage.payloads"),
-    "responses": Benchmark("the cost per job of `store_responses`", "storage.responses"),
+    "responses": Benchmark("cost per job of store_responses", "storage.responses"),
     "idle": Benchmark("latency from commit to receiver on an idle system", "compare.idle"),
     "trickle": Benchmark("cost per job when traffic is too light for batching", "compare.trickle"),
     "rest": Benchmark("cost of one minute without jobs", "compare.rest"),

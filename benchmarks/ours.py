@@ -18,7 +18,7 @@ from pathlib import Path
 import psycopg
 
 from benchmarks.kit.jobs import DESTINATION
-from benchmarks.peers.verbs import Job, Put, run_command
+from benchmarks.peers.commands import Job, Put, run_command
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate

@@ -17,8 +17,8 @@ import aiohttp
 import psycopg
 from psycopg_pool import AsyncConnectionPool
 
+from benchmarks.peers.commands import Job, Put, run_command
 from benchmarks.peers.post import session
-from benchmarks.peers.verbs import Job, Put, run_command
 from relay.database.schema.migrate import migrate
 
 _EMPTY_S = 0.1
@@ -46,7 +46,7 @@ class Statements:
     complete: bytes
 
 
-OWN = Statements(
+TEXTBOOK_STATEMENTS = Statements(
     insert=b"INSERT INTO textbook.job (payload) SELECT payload::json FROM unnest(%s::text[]) AS payload",
     claim=b"""
 UPDATE textbook.job SET status = 'running', started_at = now()
@@ -57,7 +57,7 @@ RETURNING id, idempotency_key::text, convert_to(payload::text, 'UTF8')
 """,
     complete=b"UPDATE textbook.job SET status = 'done', finished_at = now() WHERE id = %s",
 )
-OURS = Statements(
+RELAY_STATEMENTS = Statements(
     insert=b"""
 INSERT INTO outbox.job (topic, destination, payload)
 SELECT 'bench', 'bench', payload::json FROM unnest(%s::text[]) AS payload
@@ -77,12 +77,12 @@ UPDATE outbox.job SET status = 'done', finished_at = now(), holds_lane = false, 
  WHERE id = %s
 """,
 )
-SAID = OURS if os.environ.get("BENCH_TABLE") == "ours" else OWN
+STATEMENTS = RELAY_STATEMENTS if os.environ.get("BENCH_TABLE") == "ours" else TEXTBOOK_STATEMENTS
 
 
 async def prepare(dsn: str) -> None:
     """Creates the job table."""
-    if SAID is OURS:
+    if STATEMENTS is RELAY_STATEMENTS:
         await migrate(dsn, compress_if_new=True)
         return
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
@@ -95,7 +95,7 @@ async def producer(dsn: str) -> AsyncIterator[Put]:
     async with await psycopg.AsyncConnection.connect(dsn, autocommit=True) as connection:
 
         async def put(jobs: Sequence[Job]) -> None:
-            await connection.execute(SAID.insert, ([payload for payload, _ in jobs],))
+            await connection.execute(STATEMENTS.insert, ([payload for payload, _ in jobs],))
 
         yield put
 
@@ -104,15 +104,15 @@ async def work(pool: AsyncConnectionPool, http: aiohttp.ClientSession, url: str)
     """Runs one worker's claim, send and complete loop forever."""
     while True:
         async with pool.connection() as connection:
-            row = await (await connection.execute(SAID.claim)).fetchone()
+            row = await (await connection.execute(STATEMENTS.claim)).fetchone()
         if row is None:
             await asyncio.sleep(_EMPTY_S)
             continue
         headers = {"Content-Type": "application/json", "Idempotency-Key": row[1]}
-        async with http.post(url, data=row[2], headers=headers) as answer:
-            await answer.read()
+        async with http.post(url, data=row[2], headers=headers) as response:
+            await response.read()
         async with pool.connection() as connection:
-            await connection.execute(SAID.complete, (row[0],))
+            await connection.execute(STATEMENTS.complete, (row[0],))
 
 
 async def run(dsn: str, url: str, slots: int) -> None:

@@ -26,33 +26,37 @@ from tests.support.postgres import Postgres
 from tests.support.scenario import Length
 
 
-def flatness(postgres: Postgres, *, quick: bool) -> dict[str, object]:
+def measure_claim_scaling(postgres: Postgres, *, quick: bool) -> dict[str, object]:
     """Compares the buffer pages that a claim accesses in a large table and in a small table."""
     sizes = claim_pages.QUICK if quick else claim_pages.FULL
     found = asyncio.run(claim_pages.measure_claim_pages(postgres, sizes))
-    print(f"\npages a claim of 64 touches, whatever the planner knows, with {sum(sizes.values()):,} jobs in trouble:")
+    print(f"\nBuffers per claim of 64 jobs (worst plan), with {sum(sizes.values()):,} waiting or failing jobs:")
     claim_pages.print_table(found)
     return {"claim_buffers_flatness": {name: round(large / small, 2) for name, (small, large) in found.items()}}
 
 
-def measure(*, length: Length, jobs: Annotated[int | None, "of the fastest side; 20,000, or 3,000"] = None) -> Figures:
+def measure(
+    *,
+    length: Length,
+    jobs: Annotated[int | None, "jobs per run; slower systems get fewer (default: 20,000; short run: 3,000)"] = None,
+) -> Figures:
     """Runs all comparisons and prints their tables."""
-    quick, amounts = length.is_short, length(QUICK, FULL)
+    quick, sizes = length.is_short, length(QUICK, FULL)
     if jobs:
-        amounts = replace(amounts, jobs=jobs)
+        sizes = replace(sizes, jobs=jobs)
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}, fsync on")
     if SKIPPED_PEERS_NOTICE:
         print(SKIPPED_PEERS_NOTICE)
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(0) as url:
-        report = compare(sandbox, postgres, url, amounts)
-        report |= flatness(postgres, quick=quick)
+        report = compare(sandbox, postgres, url, sizes)
+        report |= measure_claim_scaling(postgres, quick=quick)
         report |= asyncio.run(many.measure_scaling(sandbox, postgres, length(10, 30)))
         if not quick:
             drains = DrainRunner(sandbox, postgres, url)
             deliveries.print_table(
-                deliveries.measure_deliveries(drains, amounts.jobs // 4, 4096, pairs=3, rounds=1), 4096
+                deliveries.measure_deliveries(drains, sizes.jobs // 4, 4096, pairs=3, rounds=1), 4096
             )
-            report |= sizing.run_on_shared_server(sandbox, postgres, drains, amounts.jobs, sizing.SECONDS)
+            report |= sizing.run_on_shared_server(sandbox, postgres, drains, sizes.jobs, sizing.SECONDS)
     report |= insert.measure()
     if not quick:
         sizing.run_on_own_servers(sizing.SECONDS)

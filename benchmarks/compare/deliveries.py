@@ -57,12 +57,12 @@ def paired_ratios(bare_ms: Sequence[float], relay_ms: Sequence[float]) -> list[f
     The speed of a shared machine drifts by a third within minutes, so measurements taken a minute apart are not
     directly comparable.
     """
-    around = itertools.pairwise(bare_ms)
-    return [(before + after) / 2 / between for (before, after), between in zip(around, relay_ms, strict=True)]
+    adjacent = itertools.pairwise(bare_ms)
+    return [(before + after) / 2 / between for (before, after), between in zip(adjacent, relay_ms, strict=True)]
 
 
-def _median(turns: Sequence[DrainResult]) -> DrainResult:
-    return sorted(turns, key=lambda figures: figures.client_ms)[len(turns) // 2]
+def _median(runs: Sequence[DrainResult]) -> DrainResult:
+    return sorted(runs, key=lambda run: run.client_ms)[len(runs) // 2]
 
 
 def measure_deliveries(
@@ -73,23 +73,23 @@ def measure_deliveries(
     for _ in range(pairs):
         relay.append(drains.deliveries(RELAY, jobs, payload_bytes))
         bare.append(drains.bare("aiohttp", jobs, payload_bytes))
-    turns: list[Sequence[DrainResult]] = [bare, [drains.bare("sender", jobs, payload_bytes)], relay]
+    runs: list[Sequence[DrainResult]] = [bare, [drains.bare("sender", jobs, payload_bytes)], relay]
     by_round = [
         [drains.deliveries(side, int(jobs * SHARES.get(side.name, 1)), payload_bytes) for side in others]
         for _ in range(rounds)
     ]
-    turns += zip(*by_round, strict=True)
+    runs += zip(*by_round, strict=True)
     vs_bare = paired_ratios([each.client_ms for each in bare], [each.client_ms for each in relay])
-    return Deliveries({each[0].side: _median(each) for each in turns}, vs_bare)
+    return Deliveries({each[0].side: _median(each) for each in runs}, vs_bare)
 
 
 def print_table(found: Deliveries, payload_bytes: int) -> None:
     """Prints each system's costs, with ratios to the bare loop and the textbook queue."""
     bare, textbook = found.by_side["bare aiohttp"], found.by_side.get(TEXTBOOK.name)
-    print(f"\npayloads of {payload_bytes} bytes, {SLOTS} in flight, for each job:")
+    print(f"\nCost per job with {payload_bytes}-byte payloads and {SLOTS} concurrent requests:")
     print(
-        f"{'':24}{'jobs':>7}{'jobs/s':>8}{'client ms':>11}{'bare/it':>9}{'PG ms':>8}{'textbook/it':>13}"
-        f"{'statements':>12}{'pages':>7}{'WAL B':>7}{'dead':>6}{'twice':>7}"
+        f"{'':24}{'jobs':>7}{'jobs/s':>8}{'client ms':>11}{'vs bare':>9}{'PG ms':>8}{'vs textbook':>13}"
+        f"{'statements':>12}{'pages':>7}{'WAL B':>7}{'dead':>6}{'dupes':>7}"
     )
     for each in found.by_side.values():
         vs_bare = found.relay_vs_bare if each.side == RELAY.name else bare.client_ms / each.client_ms
@@ -104,8 +104,8 @@ def print_table(found: Deliveries, payload_bytes: int) -> None:
             )
         print(flush=True)
     print(
-        f"{RELAY.name}: bare/it is the median of {', '.join(f'{ratio:.2f}' for ratio in found.vs_bare)}, each beside "
-        "the bare loop just before it and just after it",
+        f"{RELAY.name}: 'vs bare' is the median of {', '.join(f'{ratio:.2f}' for ratio in found.vs_bare)}. "
+        "Each ratio is the bare loop's CPU time in the two adjacent runs, divided by the relay's.",
         flush=True,
     )
 
@@ -149,7 +149,7 @@ def columns(found: Deliveries) -> dict[str, Mapping[str, float]]:
 def find_errors(found: Deliveries) -> list[str]:
     """Returns an error message for each system that delivered a job twice, although no process was killed."""
     return [
-        f"{each.side} made {each.duplicates} deliveries twice" for each in found.by_side.values() if each.duplicates
+        f"{each.side} sent {each.duplicates} duplicate requests" for each in found.by_side.values() if each.duplicates
     ]
 
 

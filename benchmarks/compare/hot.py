@@ -11,15 +11,15 @@ from benchmarks.kit.backlog import count_inversions
 from benchmarks.kit.running import RunningSide, measure_each
 from benchmarks.kit.side_runner import MajorOption
 from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
-from benchmarks.peers.verbs import Job
+from benchmarks.peers.commands import Job
 
 OTHERS = 2_000
 #: The relay, and the peers that support per-key ordering.
 SIDES = tuple(replace(side, lanes="each") for side in (RELAY, *PEERS) if side.keys)
 _SYSTEMS = system_names(SIDES)
-_SETTLES_S = 1.0
-_MOST_PER_S = 2_000  # an upper bound for every system
-_AT_ONCE = 1_000
+_RAMP_UP_S = 1.0
+_MAX_PER_S = 2_000  # an upper bound for every system
+_BATCH_SIZE = 1_000
 
 
 @dataclass(frozen=True)
@@ -34,21 +34,21 @@ class HotEntityResult:
 
 async def measure_hot_entity(side: RunningSide, seconds: float) -> HotEntityResult:
     """Counts arrivals for `seconds`, starting 1 s after the system begins to process the backlog."""
-    jobs = _jobs(round(_MOST_PER_S * (_SETTLES_S + seconds)))
+    jobs = _jobs(round(_MAX_PER_S * (_RAMP_UP_S + seconds)))
     side.process.send_signal(signal.SIGSTOP)
-    for start in range(0, len(jobs), _AT_ONCE):
-        await side.put(jobs[start : start + _AT_ONCE])
+    for start in range(0, len(jobs), _BATCH_SIZE):
+        await side.put(jobs[start : start + _BATCH_SIZE])
     side.connection.execute("ANALYZE")
     side.process.send_signal(signal.SIGCONT)
-    await asyncio.sleep(_SETTLES_S)
+    await asyncio.sleep(_RAMP_UP_S)
     side.arrived()
-    spending = side.spending()
+    start_meter = side.start_meter()
     await asyncio.sleep(seconds)
-    arrived, cost = side.arrived(), spending()
+    arrived, cost = side.arrived(), start_meter()
     numbers = [number for number in (json.loads(each.body) for each in arrived) if number is not None]
-    out_of_order = count_inversions(numbers, lambda _: "hot", is_relay=side.stage.side.is_relay)
+    out_of_order = count_inversions(numbers, lambda _: "hot", is_relay=side.runner.side.is_relay)
     postgres_ms = 1000 * cost.postgres_s / max(1, len(arrived))
-    return HotEntityResult(side.stage.side.system, len(numbers) / seconds, postgres_ms, out_of_order)
+    return HotEntityResult(side.runner.side.system, len(numbers) / seconds, postgres_ms, out_of_order)
 
 
 def _jobs(number: int) -> list[Job]:
@@ -66,7 +66,10 @@ def find_errors(found: Sequence[HotEntityResult]) -> list[str]:
 
 def print_table(found: Sequence[HotEntityResult]) -> None:
     """Prints one row per system."""
-    print(f"\none hot entity beside {OTHERS:,} others:\n{'':24}{'jobs/s':>8}{'PG ms':>8}{'out of order':>14}")
+    print(
+        f"\nThroughput of one hot entity among {OTHERS:,} other entities:\n"
+        f"{'':24}{'jobs/s':>8}{'PG ms':>8}{'out of order':>14}"
+    )
     for each in found:
         print(f"{each.side:24}{each.per_s:8.0f}{each.postgres_ms:8.2f}{each.out_of_order:14}", flush=True)
 

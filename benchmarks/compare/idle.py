@@ -15,7 +15,7 @@ SIDES = (RELAY, *PEERS)
 _SYSTEMS = system_names(SIDES)
 PROBE = ('"probe"', None)
 _PAUSE_S = (0.02, 0.1)
-_UNCOUNTED = 5
+_WARM_UP_JOBS = 5
 
 
 @dataclass(frozen=True)
@@ -25,9 +25,9 @@ class Latency:
     side: str
     ms: Sequence[float]
 
-    def percentile(self, share: float) -> float:
-        """Returns the latency at the percentile `share`, from 0 to 100."""
-        return self.ms[min(len(self.ms) - 1, int(share / 100 * len(self.ms)))]
+    def percentile(self, percent: float) -> float:
+        """Returns the latency at the percentile `percent`, from 0 to 100."""
+        return self.ms[min(len(self.ms) - 1, int(percent / 100 * len(self.ms)))]
 
     @property
     def median(self) -> float:
@@ -37,17 +37,17 @@ class Latency:
 
 async def measure_latency(side: RunningSide, probes: int) -> Latency:
     """Commits one job at a time, each after a random delay from the arrival of the previous job."""
-    rng, took_ms = random.Random(1), []
-    for _ in range(_UNCOUNTED + probes):
+    rng, latencies_ms = random.Random(1), []
+    for _ in range(_WARM_UP_JOBS + probes):
         await asyncio.sleep(rng.uniform(*_PAUSE_S))
         committed_s = await side.put([PROBE])
-        took_ms.append(1000 * ((await side.arrivals.get()).at_s - committed_s))
-    return Latency(side.stage.side.system, sorted(took_ms[_UNCOUNTED:]))
+        latencies_ms.append(1000 * ((await side.arrivals.get()).at_s - committed_s))
+    return Latency(side.runner.side.system, sorted(latencies_ms[_WARM_UP_JOBS:]))
 
 
 def print_table(found: Sequence[Latency]) -> None:
     """Prints each system's latency percentiles."""
-    print(f"\nfrom commit to receiver, one job at a time, {len(found[0].ms)} of each:")
+    print(f"\nCommit-to-receiver latency when idle, {len(found[0].ms)} jobs per system:")
     print(f"{'':24}{'p50 ms':>8}{'p90 ms':>8}{'p99 ms':>8}")
     for each in found:
         print(f"{each.side:24}{each.median:8.2f}{each.percentile(90):8.2f}{each.percentile(99):8.2f}", flush=True)

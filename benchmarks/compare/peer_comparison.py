@@ -17,7 +17,7 @@ Columns = dict[str, Mapping[str, float]]
 
 
 @dataclass(frozen=True)
-class Amounts:
+class Sizes:
     """The size of each measurement. With `race`, the relay and the fastest peer also run in alternating rounds."""
 
     jobs: int
@@ -30,73 +30,73 @@ class Amounts:
     race: bool
 
 
-QUICK = Amounts(jobs=3_000, pairs=3, rounds=1, probes=40, trickle_s=5, rest_s=60, hot_s=2, race=False)
-FULL = Amounts(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_s=60, hot_s=10, race=True)
+QUICK = Sizes(jobs=3_000, pairs=3, rounds=1, probes=40, trickle_s=5, rest_s=60, hot_s=2, race=False)
+FULL = Sizes(jobs=20_000, pairs=5, rounds=3, probes=1_000, trickle_s=20, rest_s=60, hot_s=10, race=True)
 
 
-def compare(sandbox: Sandbox, postgres: Postgres, url: str, amounts: Amounts) -> dict[str, Any]:
+def compare(sandbox: Sandbox, postgres: Postgres, url: str, sizes: Sizes) -> dict[str, Any]:
     """Runs all comparisons, prints the tables, and returns the results for the JSON report."""
     drains = DrainRunner(sandbox, postgres, url)
-    found = deliveries.measure_deliveries(drains, amounts.jobs, 500, pairs=amounts.pairs, rounds=amounts.rounds)
+    found = deliveries.measure_deliveries(drains, sizes.jobs, 500, pairs=sizes.pairs, rounds=sizes.rounds)
     deliveries.print_table(found, 500)
-    lives = life.measure_lifecycles(sandbox, postgres, url, amounts.jobs, amounts.rounds)
-    life.print_table(lives)
-    quiet, columns = _quiet(sandbox, postgres, amounts)
-    entities = [asyncio.run(_hot(sandbox, postgres, side, amounts.hot_s)) for side in hot.SIDES]
+    lifecycles = life.measure_lifecycles(sandbox, postgres, url, sizes.jobs, sizes.rounds)
+    life.print_table(lifecycles)
+    quiet, columns = _measure_low_traffic(sandbox, postgres, sizes)
+    entities = [asyncio.run(_measure_hot_entity(sandbox, postgres, side, sizes.hot_s)) for side in hot.SIDES]
     hot.print_table(entities)
     columns |= deliveries.columns(found) | {"hot_per_s": {each.side: round(each.per_s, 1) for each in entities}}
-    columns |= life.columns(lives)
+    columns |= life.columns(lifecycles)
     report = {
         **deliveries.ratios(found),
-        **life.columns(lives),
+        **life.columns(lifecycles),
         **quiet,
         "hot_per_s": columns["hot_per_s"],
         "vs_best_peer": _vs_best_peer(columns),
         "faults": deliveries.find_errors(found) + hot.find_errors(entities),
     }
-    if amounts.race:
+    if sizes.race:
         fastest = max(PEERS, key=lambda peer: columns["jobs_per_s"][peer.system])
         report["jobs_per_s_by_turns"] = {fastest.system: round(race.race(drains, fastest).ratio, 2)}
     return report
 
 
-def _quiet(sandbox: Sandbox, postgres: Postgres, amounts: Amounts) -> tuple[dict[str, Any], Columns]:
+def _measure_low_traffic(sandbox: Sandbox, postgres: Postgres, sizes: Sizes) -> tuple[dict[str, Any], Columns]:
     """Measures each system's idle latency and low-traffic cost, and the relay's cost without any jobs."""
-    latencies, trickles, rests = [], [], []
+    latencies, trickles, idle_costs = [], [], []
 
     async def measure(side: Side) -> None:
         async with running_side(sandbox, postgres, side) as started:
-            latencies.append(await idle.measure_latency(started, amounts.probes))
-            trickles.append(await trickle.measure_trickle(started, amounts.trickle_s))
+            latencies.append(await idle.measure_latency(started, sizes.probes))
+            trickles.append(await trickle.measure_trickle(started, sizes.trickle_s))
             if side is RELAY:
-                rests.append(await rest.measure_idle_cost(started, amounts.rest_s))
+                idle_costs.append(await rest.measure_idle_cost(started, sizes.rest_s))
 
     for side in (RELAY, *PEERS):
         asyncio.run(measure(side))
     idle.print_table(latencies)
     trickle.print_table(trickles)
-    rest.print_table(rests)
+    rest.print_table(idle_costs)
     relay, *peers = latencies
     p50_ms = {each.side: round(each.median, 2) for each in latencies}
-    a_job = {
+    per_job = {
         name: {each.side: round(getattr(each, name), 2) for each in trickles}
         for name in ("client_cpu_ms", "pg_cpu_ms", "statements", "claims")
     }
     report = {
-        "trickle": a_job,
+        "trickle": per_job,
         "idle_p50_ms": p50_ms,
         "idle_latency_ms": {"p50": p50_ms[relay.side], "p99": round(relay.percentile(99), 2)},
         "idle_latency_vs_best_peer": {
             "p50": round(relay.median / min(peer.median for peer in peers), 2),
             "p99": round(relay.percentile(99) / min(peer.percentile(99) for peer in peers), 2),
         },
-        "idle_statements_per_min": round(rests[0].statements),
-        "idle_statements_per_minute": round(rests[0].statements),
+        "idle_statements_per_min": round(idle_costs[0].statements),
+        "idle_statements_per_minute": round(idle_costs[0].statements),
     }
-    return report, {"idle_p50_ms": p50_ms, **{f"trickle_{name}": values for name, values in a_job.items()}}
+    return report, {"idle_p50_ms": p50_ms, **{f"trickle_{name}": values for name, values in per_job.items()}}
 
 
-async def _hot(sandbox: Sandbox, postgres: Postgres, side: Side, seconds: float) -> hot.HotEntityResult:
+async def _measure_hot_entity(sandbox: Sandbox, postgres: Postgres, side: Side, seconds: float) -> hot.HotEntityResult:
     async with running_side(sandbox, postgres, side) as started:
         return await hot.measure_hot_entity(started, seconds)
 
@@ -107,7 +107,7 @@ def _vs_best_peer(columns: Columns) -> dict[str, float]:
     for name, values in columns.items():
         relay, *peers = values.values()
         ratios[name] = round(relay / max(peers) if name.endswith("per_s") else min(peers) / relay, 2)
-    print("\nthe relay beside the best peer of each column, above 1 where it is ahead:")
+    print("\nThe relay compared with the best peer for each metric (above 1, the relay is better):")
     for name, ratio in ratios.items():
         print(f"{name:24}{ratio:8.2f}", flush=True)
     return ratios

@@ -15,7 +15,7 @@ from benchmarks.kit.sides import PEERS, RELAY, Side, select_sides, system_names
 from relay.local.sandbox import Sandbox
 
 JOBS = 20_000
-TURNS = 9
+ROUNDS = 9
 _SYSTEMS = system_names(PEERS)
 
 
@@ -38,10 +38,10 @@ class Race:
         return statistics.median(self.ratios)
 
 
-def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, turns: int = TURNS, release: Side | None = None) -> Race:
+def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, rounds: int = ROUNDS, release: Side | None = None) -> Race:
     """Prints and returns the relay's speedup over the peer, which runs just before and after each relay round."""
     theirs, ours, earlier = [drains.deliveries(peer, jobs, 500)], [], []
-    for _ in range(turns):
+    for _ in range(rounds):
         ours.append(drains.deliveries(RELAY, jobs, 500))
         if release:
             earlier.append(drains.deliveries(release, jobs, 500))
@@ -52,7 +52,7 @@ def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, turns: int = TURNS, 
     key_shares = ours[-1].key_shares, theirs[-1].key_shares
     release_cpu = compare_cpu(ours, earlier) if release else None
     found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares, release_cpu)
-    print(f"\n{f'{jobs:,} jobs by turns':24}{'jobs/s':>8}{'client ms':>11}")
+    print(f"\n{f'{jobs:,} jobs per round':24}{'jobs/s':>8}{'client ms':>11}")
     for side, per_s, client_ms, keys in zip((RELAY, peer), found.per_s, found.client_ms, key_shares, strict=True):
         print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}  {' and '.join(keys)}".rstrip())
     print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)

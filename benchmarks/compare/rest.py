@@ -12,11 +12,11 @@ from benchmarks.kit.sides import PEERS, RELAY, select_sides, system_names
 
 SIDES = (RELAY, *PEERS)
 _SYSTEMS = system_names(SIDES)
-_POLLS_QUICKLY_S = 2.0  # a system may poll quickly for this long after its last job
+_FAST_POLL_S = 2.0  # a system may poll quickly for this long after its last job
 
 
 @dataclass(frozen=True)
-class Rest:
+class IdleCost:
     """Statements, and CPU time of the client and of PostgreSQL, per minute."""
 
     side: str
@@ -25,23 +25,23 @@ class Rest:
     postgres_ms: float
 
 
-async def measure_idle_cost(side: RunningSide, seconds: float) -> Rest:
+async def measure_idle_cost(side: RunningSide, seconds: float) -> IdleCost:
     """Measures a system for `seconds`, starting 2 s after its last job."""
-    await asyncio.sleep(_POLLS_QUICKLY_S)
-    spending, began_s = side.spending(), time.monotonic()
+    await asyncio.sleep(_FAST_POLL_S)
+    start_meter, began_s = side.start_meter(), time.monotonic()
     await asyncio.sleep(seconds)
-    cost, minutes = spending(), (time.monotonic() - began_s) / 60
-    return Rest(
-        side.stage.side.system,
+    cost, minutes = start_meter(), (time.monotonic() - began_s) / 60
+    return IdleCost(
+        side.runner.side.system,
         cost.used.statements / minutes,
         1000 * cost.client_s / minutes,
         1000 * cost.postgres_s / minutes,
     )
 
 
-def print_table(found: Sequence[Rest]) -> None:
+def print_table(found: Sequence[IdleCost]) -> None:
     """Prints one row per system."""
-    print(f"\nidle, per minute:\n{'':24}{'statements':>12}{'client ms':>11}{'PG ms':>7}")
+    print(f"\nCost per idle minute:\n{'':24}{'statements':>12}{'client ms':>11}{'PG ms':>7}")
     for each in found:
         print(f"{each.side:24}{each.statements:12.0f}{each.client_ms:11.0f}{each.postgres_ms:7.0f}", flush=True)
 

@@ -19,57 +19,57 @@ from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
 IN_FLIGHT = (64, 256, 1024)
-ANSWER_S = 0.1
+RESPONSE_S = 0.1
 # Requests per slot for the bare loop. This is enough to make ramp-up and ramp-down negligible.
 BARE_ROUNDS = 150
 OLDER_MAJOR = "15"
 SECONDS = 4.0
 
 
-def old_backlog(drains: DrainRunner, jobs: int) -> dict[str, object]:
+def measure_old_backlog(drains: DrainRunner, jobs: int) -> dict[str, object]:
     """Measures the WAL per job for a backlog inserted before the last checkpoint, which causes full-page writes."""
     old = drains.deliveries(RELAY, jobs, 500, checkpoint=True)
-    print(f"\nof a backlog older than the last checkpoint: {old.wal_bytes / old.jobs:.0f} bytes of WAL a job, since "
-          "the first change of each page logs it whole", flush=True)  # fmt: skip
+    print(f"\nA backlog older than the last checkpoint writes {old.wal_bytes / old.jobs:.0f} WAL bytes per job, "
+          "including full-page writes.", flush=True)  # fmt: skip
     return {"wal_bytes_per_job_after_a_checkpoint": round(old.wal_bytes / old.jobs)}
 
 
 def under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> None:
     """Prints the commit-to-receiver latency at several fractions of a replica's maximum throughput."""
-    print("\nfrom commit to receiver under load:")
-    print(f"{'':28}{'of most':>8}{'jobs/s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9 ms':>10}")
+    print("\nCommit-to-receiver latency under load, as a fraction of maximum throughput:")
+    print(f"{'':28}{'load':>8}{'jobs/s':>8}{'p50 ms':>8}{'p99 ms':>8}{'p99.9 ms':>10}")
     for loaded in load.measure_under_load(sandbox, postgres, seconds):
-        print(f"{loaded.way:28}{loaded.share:8.2f}{loaded.share * loaded.most_per_s:8.0f}{loaded.percentile(50):8.1f}"
+        print(f"{loaded.mode:28}{loaded.share:8.2f}{loaded.share * loaded.max_per_s:8.0f}{loaded.percentile(50):8.1f}"
               f"{loaded.percentile(99):8.1f}{loaded.percentile(99.9):10.1f}", flush=True)  # fmt: skip
 
 
 def slow_receivers(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
     """Compares throughput to a 100 ms receiver with the ideal and with bare aiohttp, at several concurrencies."""
-    print("\nreceivers that take 100 ms:")
-    print(f"{'in flight':>10}{'jobs/s':>8}{'of ideal':>10}{'of bare':>9}{'of a core':>11}")
-    of_ideal, of_bare = {}, {}
+    print("\nThroughput to a receiver that responds in 100 ms:")
+    print(f"{'in flight':>10}{'jobs/s':>8}{'vs ideal':>10}{'vs bare':>9}{'CPU cores':>11}")
+    vs_ideal, vs_bare = {}, {}
     for slots in IN_FLIGHT:
-        ours = measure_steady_state(sandbox, postgres, RELAY, slots, ANSWER_S, seconds)
-        with receiver(1000 * ANSWER_S) as url:
+        ours = measure_steady_state(sandbox, postgres, RELAY, slots, RESPONSE_S, seconds)
+        with receiver(1000 * RESPONSE_S) as url:
             bare = DrainRunner(sandbox, postgres, url).bare("aiohttp", BARE_ROUNDS * slots, 500, slots)
-        of_ideal[slots], of_bare[slots] = round(ours.of_ideal, 3), round(ours.per_s * bare.wall_s / bare.jobs, 3)
-        print(f"{slots:10}{ours.per_s:8.0f}{ours.of_ideal:10.2f}{of_bare[slots]:9.2f}{ours.client_core:11.2f}",
+        vs_ideal[slots], vs_bare[slots] = round(ours.vs_ideal, 3), round(ours.per_s * bare.wall_s / bare.jobs, 3)
+        print(f"{slots:10}{ours.per_s:8.0f}{ours.vs_ideal:10.2f}{vs_bare[slots]:9.2f}{ours.client_core:11.2f}",
               flush=True)  # fmt: skip
-    return {"of_ideal_with_100_ms": of_ideal, "of_bare_with_100_ms": of_bare}
+    return {"of_ideal_with_100_ms": vs_ideal, "of_bare_with_100_ms": vs_bare}
 
 
 def memory(sandbox: Sandbox, postgres: Postgres) -> None:
     """Prints a replica's memory usage with a backlog, with many requests in flight, and with large payloads."""
-    print(f"\nresident memory of a replica in MiB:\n{'':44}{'idle':>6}{'most':>6}")
-    for sized in memory_usage.measure_memory(sandbox, postgres):
-        print(f"{sized.case:44}{sized.idle_mib:6.0f}{sized.peak_mib:6.0f}", flush=True)
+    print(f"\nResident memory of a replica, in MiB:\n{'':44}{'idle':>6}{'peak':>6}")
+    for usage in memory_usage.measure_memory(sandbox, postgres):
+        print(f"{usage.case:44}{usage.idle_mib:6.0f}{usage.peak_mib:6.0f}", flush=True)
 
 
 def run_on_shared_server(
     sandbox: Sandbox, postgres: Postgres, drains: DrainRunner, jobs: int, seconds: float
 ) -> dict[str, object]:
     """Runs the sizing measurements that can share the given PostgreSQL server."""
-    report = old_backlog(drains, jobs)
+    report = measure_old_backlog(drains, jobs)
     under_load(sandbox, postgres, seconds)
     report |= slow_receivers(sandbox, postgres, seconds)
     many.print_table(asyncio.run(many.measure_destinations(sandbox, postgres, seconds)))
@@ -92,10 +92,12 @@ def run_on_older_major() -> Figures:
 
 
 def measure(
-    *, only: Sequence[str] = ("slow", "batches", "memory", "load"), seconds: Annotated[float, "of each row"] = SECONDS
+    *,
+    only: Sequence[str] = ("slow", "batches", "memory", "load"),
+    seconds: Annotated[float, "duration of each measurement"] = SECONDS,
 ) -> Figures:
     """Prints the sizing tables that have no benchmark of their own. Only the part `slow` also returns results."""
-    figures: Figures = {}
+    results: Figures = {}
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         parts = {
             "slow": lambda: slow_receivers(sandbox, postgres, seconds),
@@ -104,5 +106,5 @@ def measure(
             "load": lambda: under_load(sandbox, postgres, seconds),
         }
         for name in only:
-            figures |= parts[name]() or {}
-    return figures
+            results |= parts[name]() or {}
+    return results

@@ -5,7 +5,7 @@ are unordered. Each system has its own server, and the systems run in alternatin
 are per job, as medians of the rounds. Latency is measured from the start of the INSERT to the receiver, so it includes
 the producer's commit. Latency percentiles cover all rounds. A short run has a single one-second round.
 
-Each system runs with one process and with three. The column "in INSERTs" is the CPU time of the senders and their
+Each system runs with one process and with three. The column "vs INSERT" is the CPU time of the senders and their
 backends, divided by the CPU time of the INSERT in the same round. It depends less on machine speed, so use it to
 compare two versions of the relay. It cannot compare the relay with graphile-worker, which uses a different INSERT.
 """
@@ -24,7 +24,7 @@ from typing import Annotated
 
 from benchmarks.catalog import Figures
 from benchmarks.compare.idle import Latency
-from benchmarks.kit.jobs import fetch_row as first_row
+from benchmarks.kit.jobs import fetch_row
 from benchmarks.kit.release import ReleaseOption, compare_cpu, release_side
 from benchmarks.kit.running import RunningSide, in_thread, running_side
 from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres, without_autovacuum
@@ -34,8 +34,8 @@ from tests.support.scenario import Length
 from tests.support.waiting import eventually_sync
 
 RATES_PER_S, COMMITS_MS, PROCESSES = (20, 100, 500), (0, 4), (1, 3)
-ANSWER_MS = 10
-_TURNS, _SECONDS, _FEWEST_JOBS = 3, 4.0, 200
+RESPONSE_MS = 10
+_ROUNDS, _SECONDS, _MIN_JOBS = 3, 4.0, 200
 # The relay needs a second or two to notice a new rate, and to choose between NOTIFY and polling.
 _WARM_UP_S = 2.0
 _PRODUCERS = 8
@@ -51,9 +51,9 @@ _READY = {
     "ours.py": "SELECT count(joined_at) = %s AND min(seen_at) >= max(joined_at) FROM outbox.replica",
     "peers/graphile.mjs": "SELECT count(*) >= %s FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
 }
-_HEAD = (
-    "| commit (ms) | processes | jobs per second | side | reached | CPU: senders (ms) | their backends (ms)"
-    " | the INSERT (ms) | in INSERTs | statements | latency: p50 (ms) | p99 (ms) |"
+_HEADER = (
+    "| commit (ms) | processes | jobs per second | system | achieved rate | CPU: senders (ms) | their backends (ms)"
+    " | the INSERT (ms) | vs INSERT | statements | latency: p50 (ms) | p99 (ms) |"
 )
 _CPU_RATIO = (
     "{commit_ms} ms commits, {processes} processes, {rate_per_s} jobs per second:"
@@ -62,7 +62,7 @@ _CPU_RATIO = (
 
 
 @dataclass(frozen=True)
-class Turn:
+class RoundCost:
     """The per-job costs in one round. `per_s` is the arrival rate, which drops if the producers or the sender lag."""
 
     per_s: float
@@ -75,8 +75,8 @@ class Turn:
 
 def _is_ready(side: RunningSide) -> bool:
     processes = [side.process, *side.others]
-    assert all(each.poll() is None for each in processes), f"a process of {side.stage.side.name} ended early"
-    return first_row(side.connection, _READY[side.stage.side.file], len(processes)) == (True,)
+    assert all(each.poll() is None for each in processes), f"a process of {side.runner.side.name} ended early"
+    return fetch_row(side.connection, _READY[side.runner.side.file], len(processes)) == (True,)
 
 
 @contextlib.asynccontextmanager
@@ -86,7 +86,7 @@ async def start_side(side: Side, commit_ms: int, processes: int) -> AsyncIterato
     with new_sandbox() as sandbox:
         async with (
             in_thread(instrumented_postgres(sandbox, options=options)) as postgres,
-            running_side(sandbox, postgres, side, answer_ms=ANSWER_MS, processes=processes) as each,
+            running_side(sandbox, postgres, side, response_ms=RESPONSE_MS, processes=processes) as each,
         ):
             await asyncio.to_thread(eventually_sync, lambda: _is_ready(each), within_s=600, every_s=0.1)
             with without_autovacuum(each.connection):
@@ -97,14 +97,14 @@ async def start_side(side: Side, commit_ms: int, processes: int) -> AsyncIterato
 async def producing(side: RunningSide, rate_per_s: int, *, unordered: bool = False) -> AsyncIterator[None]:
     """Runs pgbench as the producer for the duration of the block, and then waits until all jobs are delivered."""
     options = ("--no-vacuum", "--protocol=prepared", f"--client={_PRODUCERS}", f"--rate={rate_per_s}", "--time=3600")
-    dsn = side.stage.dsn.replace("//postgres@", "//producer@")
+    dsn = side.runner.dsn.replace("//postgres@", "//producer@")
     pgbench = await asyncio.create_subprocess_exec(
         side.postgres.binaries / "pgbench", *options, "--file=-", dsn,
         stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.DEVNULL,
     )  # fmt: skip
     try:
         assert pgbench.stdin is not None
-        script = _SCRIPTS[side.stage.side.file].replace(":entity_key", "NULL" if unordered else _ENTITY_KEY)
+        script = _SCRIPTS[side.runner.side.file].replace(":entity_key", "NULL" if unordered else _ENTITY_KEY)
         pgbench.stdin.write(script.replace(":payload", _PAYLOAD).encode())
         pgbench.stdin.close()
         yield
@@ -113,38 +113,38 @@ async def producing(side: RunningSide, rate_per_s: int, *, unordered: bool = Fal
         with contextlib.suppress(ProcessLookupError):
             pgbench.terminate()
         await pgbench.wait()
-    await asyncio.to_thread(side.stage.drained, side.connection, side.process)
+    await asyncio.to_thread(side.runner.drained, side.connection, side.process)
 
 
-async def run_round(side: RunningSide, rate_per_s: int, seconds: float, *, unordered: bool = False) -> Turn:
+async def run_round(side: RunningSide, rate_per_s: int, seconds: float, *, unordered: bool = False) -> RoundCost:
     """Measures for `seconds`, after a warm-up."""
     async with producing(side, rate_per_s, unordered=unordered):
         await asyncio.sleep(_WARM_UP_S)
         # Use a thread, so that these queries do not block the receiver in this event loop.
-        spending = await asyncio.to_thread(side.spending)
+        start_meter = await asyncio.to_thread(side.start_meter)
         side.arrived()
         await asyncio.sleep(seconds)
-        arrivals, cost = side.arrived(), await asyncio.to_thread(spending)
-    assert arrivals, f"no job of {side.stage.side.name} arrived in {seconds:g} s"
+        arrivals, cost = side.arrived(), await asyncio.to_thread(start_meter)
+    assert arrivals, f"no job of {side.runner.side.name} arrived in {seconds:g} s"
     epoch_s, jobs = time.time() - time.monotonic(), len(arrivals)
     latencies_ms = [1000 * (epoch_s + at_s - float(_INSERTED.findall(body)[0])) for at_s, body in arrivals]
-    return Turn(
+    return RoundCost(
         jobs / seconds, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs, 1000 * cost.inserting_s / jobs,
         cost.used.statements / jobs, latencies_ms,
     )  # fmt: skip
 
 
-def summary(side: Side, turns: Sequence[Turn]) -> dict[str, float]:
+def summarize(side: Side, measurements: Sequence[RoundCost]) -> dict[str, float]:
     """Returns the medians of the rounds, and the latency percentiles over all rounds."""
-    figures = [asdict(each) for each in turns]
-    latency = Latency(side.name, sorted(ms for each in figures for ms in each.pop("latencies_ms")))
-    medians = {name: statistics.median(each[name] for each in figures) for name in figures[0]}
-    inserts = statistics.median((each.client_ms + each.postgres_ms) / each.insert_ms for each in turns)
+    results = [asdict(each) for each in measurements]
+    latency = Latency(side.name, sorted(ms for each in results for ms in each.pop("latencies_ms")))
+    medians = {name: statistics.median(each[name] for each in results) for name in results[0]}
+    inserts = statistics.median((each.client_ms + each.postgres_ms) / each.insert_ms for each in measurements)
     return {**medians, "inserts": inserts, "p50_ms": latency.median, "p99_ms": latency.percentile(99)}
 
 
-def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
-    """Formats one row of the Markdown table whose header is `_HEAD`."""
+def format_row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapping[str, float]) -> str:
+    """Formats one row of the Markdown table whose header is `_HEADER`."""
     cells = (
         "{per_s:.0f} | {client_ms:.2f} | {postgres_ms:.2f} | {insert_ms:.2f} | {inserts:.1f} | {statements:.1f}"
         " | {p50_ms:.1f} | {p99_ms:.1f}"
@@ -152,7 +152,7 @@ def row(commit_ms: int, processes: int, rate_per_s: int, side: Side, found: Mapp
     return f"| {commit_ms} | {processes} | {rate_per_s} | {side.system} | {cells.format_map(found)} |"
 
 
-async def compared(
+async def compare_rates(
     sides: Sequence[Side], commit_ms: int, processes: int, rates_per_s: Sequence[int], *, quick: bool, unordered: bool
 ) -> list[dict[str, object]]:
     """Prints one row per rate and system, and returns the results."""
@@ -160,18 +160,18 @@ async def compared(
     async with contextlib.AsyncExitStack() as stack:
         all_running = [await stack.enter_async_context(start_side(side, commit_ms, processes)) for side in sides]
         for rate_per_s in rates_per_s:
-            number, seconds = (1, 1.0) if quick else (_TURNS, max(_SECONDS, _FEWEST_JOBS / rate_per_s))
+            number, seconds = (1, 1.0) if quick else (_ROUNDS, max(_SECONDS, _MIN_JOBS / rate_per_s))
             rounds = [
                 [await run_round(each, rate_per_s, seconds, unordered=unordered) for each in all_running]
                 for _ in range(number)
             ]
-            for side, turns in zip(sides, zip(*rounds, strict=True), strict=True):
-                found = summary(side, turns)
-                print(row(commit_ms, processes, rate_per_s, side, found), flush=True)
+            for side, measurements in zip(sides, zip(*rounds, strict=True), strict=True):
+                found = summarize(side, measurements)
+                print(format_row(commit_ms, processes, rate_per_s, side, found), flush=True)
                 case = {"commit_ms": commit_ms, "processes": processes, "rate_per_s": rate_per_s, "side": side.system}
                 report.append({**case, **found})
                 if side.is_relay and side is not RELAY:
-                    report[-1]["release_cpu"] = asdict(compare_cpu([each[0] for each in rounds], turns))
+                    report[-1]["release_cpu"] = asdict(compare_cpu([each[0] for each in rounds], measurements))
     return report
 
 
@@ -179,9 +179,9 @@ def measure(
     *,
     length: Length,
     only: Sequence[str] = tuple(map(str, RATES_PER_S)),
-    commit_ms: Annotated[int | None, "only commits that take so long"] = None,
-    processes: Annotated[int | None, "only so many processes on each side"] = None,
-    against: Annotated[Path | None, "compare with the relay of this checkout, and not with the peer"] = None,
+    commit_ms: Annotated[int | None, "measure only this commit latency (default: 0 and 4)"] = None,
+    processes: Annotated[int | None, "measure only this number of processes per system (default: 1 and 3)"] = None,
+    against: Annotated[Path | None, "compare with the relay in this directory instead of graphile-worker"] = None,
     unordered: Annotated[bool, "give the relay's jobs no entity key"] = False,
     release: ReleaseOption = None,
 ) -> Figures:
@@ -189,15 +189,17 @@ def measure(
     if against:
         other = replace(RELAY, name="other relay", root=against.resolve())
     elif SKIPPED_PEERS_NOTICE:
-        sys.exit(f"nothing can be compared {SKIPPED_PEERS_NOTICE}")
+        sys.exit(f"cannot run the comparison: {SKIPPED_PEERS_NOTICE}")
     else:
         [other] = (each for each in PEERS if each.name == "graphile-worker")
     sides = [side for side in (RELAY, other, release_side(release)) if side]
-    print(_HEAD, "|---" * (_HEAD.count("|") - 1) + "|", sep="\n")
+    print(_HEADER, "|---" * (_HEADER.count("|") - 1) + "|", sep="\n")
     rates_per_s, report = list(map(int, only)), []
     commits_ms = COMMITS_MS if commit_ms is None else [commit_ms]
     for each_ms, number in product(commits_ms, [processes] if processes else PROCESSES):
-        report += asyncio.run(compared(sides, each_ms, number, rates_per_s, quick=length.is_short, unordered=unordered))
+        report += asyncio.run(
+            compare_rates(sides, each_ms, number, rates_per_s, quick=length.is_short, unordered=unordered)
+        )
     for each in report:
         if "release_cpu" in each:
             print(_CPU_RATIO.format_map(each))

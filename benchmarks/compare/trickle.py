@@ -18,7 +18,7 @@ _WARM_UP_S = 1.0
 
 
 @dataclass(frozen=True)
-class Trickle:
+class TrickleCost:
     """Per-job costs: client and PostgreSQL CPU time, the number of statements, and how many of those are claims.
 
     `pg_cpu_ms` excludes the producer's INSERT, which is reported as `insert_cpu_ms`.
@@ -32,21 +32,21 @@ class Trickle:
     claims: float
 
 
-async def measure_trickle(side: RunningSide, seconds: float) -> Trickle:
+async def measure_trickle(side: RunningSide, seconds: float) -> TrickleCost:
     """Commits jobs for `seconds`, after a warm-up of a second."""
     with without_autovacuum(side.connection):
-        await _drip(side, _WARM_UP_S)
-        spending = side.spending()
-        jobs = await _drip(side, seconds)
-        cost = spending()
-    assert cost.used.claims, f"no statement of {side.stage.side.name} matches {side.stage.side.claim}"
-    return Trickle(
-        side.stage.side.system, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs,
+        await _commit_slowly(side, _WARM_UP_S)
+        start_meter = side.start_meter()
+        jobs = await _commit_slowly(side, seconds)
+        cost = start_meter()
+    assert cost.used.claims, f"no statement of {side.runner.side.name} matches {side.runner.side.claim}"
+    return TrickleCost(
+        side.runner.side.system, 1000 * cost.client_s / jobs, 1000 * cost.postgres_s / jobs,
         1000 * cost.inserting_s / jobs, cost.used.statements / jobs, cost.used.claims / jobs,
     )  # fmt: skip
 
 
-async def _drip(side: RunningSide, seconds: float) -> int:
+async def _commit_slowly(side: RunningSide, seconds: float) -> int:
     """Commits one job every 200 ms for `seconds`, and returns the number of jobs."""
     began_s, jobs = time.monotonic(), round(seconds * RATE_PER_S)
     for number in range(1, jobs + 1):
@@ -56,9 +56,9 @@ async def _drip(side: RunningSide, seconds: float) -> int:
     return jobs
 
 
-def print_table(found: Sequence[Trickle]) -> None:
+def print_table(found: Sequence[TrickleCost]) -> None:
     """Prints one row per system."""
-    print(f"\n{RATE_PER_S} jobs per second, for each job:")
+    print(f"\nCost per job at {RATE_PER_S} jobs per second:")
     print(f"{'':24}{'client ms':>11}{'PG ms':>8}{'INSERT ms':>11}{'statements':>12}{'claims':>8}")
     for each in found:
         print(f"{each.side:24}{each.client_cpu_ms:11.2f}{each.pg_cpu_ms:8.2f}{each.insert_cpu_ms:11.2f}"

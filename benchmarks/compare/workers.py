@@ -27,11 +27,12 @@ def measure_workers(seconds: float) -> Iterator[SteadyState]:
 def print_table(found: Iterable[SteadyState]) -> None:
     """Prints throughput, its fraction of the ideal, and CPU usage, as soon as each result is available."""
     print(
-        f"\nby loops, or in flight, PostgreSQL on one core:\n{'':24}{'answers':>9}{'loops':>9}{'jobs/s':>8}"
-        f"{'of ideal':>10}{'its core':>10}{'PG core':>9}{'PG ms':>8}"
+        f"\nThroughput by number of workers or concurrent requests, with PostgreSQL on one core:\n"
+        f"{'':24}{'response':>9}{'workers':>9}{'jobs/s':>8}"
+        f"{'vs ideal':>10}{'own CPU':>10}{'PG CPU':>9}{'PG ms':>8}"
     )
     for each in found:
-        ideal = f"{each.of_ideal:10.2f}" if each.delay_s else f"{'–':>10}"
+        ideal = f"{each.vs_ideal:10.2f}" if each.delay_s else f"{'–':>10}"
         print(
             f"{each.side:24}{1000 * each.delay_s:6.0f} ms{each.in_flight:9}{each.per_s:8.0f}{ideal}"
             f"{each.client_core:10.2f}{each.postgres_core:9.2f}{each.postgres_ms:8.3f}",

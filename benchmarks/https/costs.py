@@ -23,7 +23,7 @@ class ConnectionKind:
     resumes: bool = False
 
     @contextlib.contextmanager
-    def bench(self, sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Iterator[DrainRunner]:
+    def drains(self, sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Iterator[DrainRunner]:
         """Yields a `DrainRunner` whose receiver uses this kind of connection."""
         with receiver(0, chain if self.secure else None, resumes=self.resumes) as url:
             yield DrainRunner(sandbox, postgres, url + "close" * self.closes, chain)
@@ -55,19 +55,19 @@ class Cost:
 
 
 HEADING = (
-    f"{'CPU time for a job':24}{'relay ms':>10}{'undici ms':>11}{'ratio':>7}{'handshakes':>12}{'resumed':>9}  keys"
+    f"{'CPU time per job':24}{'relay ms':>10}{'undici ms':>11}{'ratio':>7}{'handshakes':>12}{'resumed':>9}  TLS groups"
 )
 
 
-def measure_cost(bench: DrainRunner, jobs: int, turns: int, *, undici: bool) -> Cost:
-    """Lets the relay and, optionally, undici deliver `jobs` jobs each, in `turns` alternating rounds."""
+def measure_cost(drains: DrainRunner, jobs: int, rounds: int, *, undici: bool) -> Cost:
+    """Lets the relay and, optionally, undici deliver `jobs` jobs each, in `rounds` alternating rounds."""
     ours, theirs, counts, their_shares = [], [], [], []
-    for _ in range(turns):
-        ours.append(bench.deliveries(RELAY, jobs, 500).client_ms)
-        counts.append(fetch_counts(bench.url))
+    for _ in range(rounds):
+        ours.append(drains.deliveries(RELAY, jobs, 500).client_ms)
+        counts.append(fetch_counts(drains.url))
         if undici:
-            theirs.append(bench.bare("undici", jobs, 500).client_ms)
-            their_shares = fetch_counts(bench.url)["key_shares"]
+            theirs.append(drains.bare("undici", jobs, 500).client_ms)
+            their_shares = fetch_counts(drains.url)["key_shares"]
     return Cost(
         ms=statistics.median(ours),
         handshakes=statistics.median(each["handshakes"] for each in counts) / jobs,

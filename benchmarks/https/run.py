@@ -37,22 +37,22 @@ class Plan:
     kinds: tuple[costs.ConnectionKind, ...]
     warm_jobs: int
     new_jobs: int
-    turns: int
+    rounds: int
     undici: bool
 
 
-_THREE = costs.PLAIN, costs.WARM, costs.NEW
-SHORT = Plan(_THREE, warm_jobs=5_000, new_jobs=1_000, turns=1, undici=False)
-LONG = Plan((*_THREE, costs.RESUMED), warm_jobs=20_000, new_jobs=1_500, turns=3, undici=runtimes.has_npm())
+_MAIN_KINDS = costs.PLAIN, costs.WARM, costs.NEW
+SHORT = Plan(_MAIN_KINDS, warm_jobs=5_000, new_jobs=1_000, rounds=1, undici=False)
+LONG = Plan((*_MAIN_KINDS, costs.RESUMED), warm_jobs=20_000, new_jobs=1_500, rounds=3, undici=runtimes.has_npm())
 
 
 def _costs(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> dict[str, costs.Cost]:
     print(costs.HEADING, flush=True)
     found = {}
     for kind in plan.kinds:
-        with kind.bench(sandbox, postgres, chain) as bench:
+        with kind.drains(sandbox, postgres, chain) as drains:
             jobs = plan.new_jobs if kind.closes else plan.warm_jobs
-            found[kind.name] = cost = costs.measure_cost(bench, jobs, plan.turns, undici=plan.undici)
+            found[kind.name] = cost = costs.measure_cost(drains, jobs, plan.rounds, undici=plan.undici)
         print(f"{kind.name:24}{cost}", flush=True)
         # The p99 limit is derived from this cost, so every job must have needed a full handshake.
         assert kind is not costs.NEW or (cost.handshakes, cost.resumed) == (1, 0), cost
@@ -60,12 +60,14 @@ def _costs(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -
 
 
 async def _storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> dict[str, StormResult]:
-    async with storms(sandbox, postgres, chain) as made:
+    async with storms(sandbox, postgres, chain) as storm_runner:
         found = {
-            "a destination": summarize([await made.of_a_destination(plan.new_jobs) for _ in range(plan.turns)]),
-            "endpoints": summarize([await made.of_endpoints() for _ in range(plan.turns)]),
+            "a destination": summarize(
+                [await storm_runner.from_destination(plan.new_jobs) for _ in range(plan.rounds)]
+            ),
+            "endpoints": summarize([await storm_runner.from_endpoints() for _ in range(plan.rounds)]),
         }
-    print(f"\n{'beside a storm':24}{f'{IN_FLIGHT} in flight':>16}{f'{HOSTS:,} hosts':>16}")
+    print(f"\n{'During a handshake storm':24}{f'{IN_FLIGHT} in flight':>16}{f'{HOSTS:,} hosts':>16}")
     for name in StormResult.__dataclass_fields__:
         print(f"{name:24}{''.join(f'{getattr(each, name):16g}' for each in found.values())}", flush=True)
     return found
@@ -74,19 +76,21 @@ async def _storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: 
 def costs_and_storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain, plan: Plan) -> Figures:
     """Measures the cost per job on each kind of connection, and a low-traffic destination's latency during storms."""
     by_kind = _costs(sandbox, postgres, chain, plan)
-    weather = asyncio.run(_storms(sandbox, postgres, chain, plan))
+    by_storm = asyncio.run(_storms(sandbox, postgres, chain, plan))
     limit_ms = _CONNECTIONS * by_kind[costs.NEW.name].ms
-    print(f"{'limit of p99_ms':24}{limit_ms:16.0f}{limit_ms:16.0f}")
+    print(f"{'p99_ms limit':24}{limit_ms:16.0f}{limit_ms:16.0f}")
     return {
         "faults": [
-            f"beside the storm of {name}, {each.lost} jobs were lost" for name, each in weather.items() if each.lost
+            f"during the handshake storm caused by {name}, {each.lost} jobs were lost"
+            for name, each in by_storm.items()
+            if each.lost
         ],
         "cpu_ms": {name: round(each.ms, 3) for name, each in by_kind.items()},
         "undici_cpu_ms": {name: round(each.undici_ms, 3) for name, each in by_kind.items() if each.undici_ms},
-        "quiet_p99_ms": {name.removeprefix("a "): each.p99_ms for name, each in weather.items()},
+        "quiet_p99_ms": {name.removeprefix("a "): each.p99_ms for name, each in by_storm.items()},
         "quiet_p99_limit_ms": round(limit_ms),
-        "storms": {name.removeprefix("a "): asdict(each) for name, each in weather.items()},
-        "lost": sum(each.lost for each in weather.values()),
+        "storms": {name.removeprefix("a "): asdict(each) for name, each in by_storm.items()},
+        "lost": sum(each.lost for each in by_storm.values()),
     }
 
 
@@ -94,14 +98,14 @@ def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOpti
     """Runs the selected parts, and prints and returns their results."""
     if only is PARTS and length.is_short:  # `--only` was not given
         only = ["limits"]
-    figures: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
-    print(f"Python {figures['python']}, {figures['openssl']}")
+    results: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
+    print(f"Python {results['python']}, {results['openssl']}")
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         chain = CertChain.issue(sandbox.path)
         if "limits" in only:
-            figures |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
+            results |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
         if "peers" in only:
-            figures["peers"] = headline(sandbox, postgres, chain, quick=length.is_short, release=release_side(release))
-            if not figures["peers"]["equal_groups"]:
-                figures["faults"].append("no peer offers the groups that the relay does")
-    return figures
+            results["peers"] = headline(sandbox, postgres, chain, quick=length.is_short, release=release_side(release))
+            if not results["peers"]["equal_groups"]:
+                results["faults"].append("no peer offers the same key exchange groups as the relay")
+    return results

@@ -28,8 +28,8 @@ from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 HOSTS = 5_000
 IN_FLIGHT = 512
 _QUIET_PER_S = 50
-_CALM_JOBS = 3 * _QUIET_PER_S
-_WATCHED_EVERY_S = 0.25
+_BASELINE_JOBS = 3 * _QUIET_PER_S
+_SAMPLE_INTERVAL_S = 0.25
 _BACKLOG = "INSERT INTO outbox.job (topic, payload) SELECT 'storm.paid', '{}' FROM generate_series(1, %(jobs)s)"
 _AGES = """
 SELECT ARRAY[(SELECT extract(epoch FROM now() - min(seen_at)) FROM outbox.replica),
@@ -65,11 +65,11 @@ class Storms:
     closing_url: str
     hosts_url: str
 
-    async def of_a_destination(self, jobs: int) -> StormResult:
+    async def from_destination(self, jobs: int) -> StormResult:
         """Runs a storm in which one destination drains a backlog, with a new connection per job."""
         return await self._storm(self.closing_url, _BACKLOG, jobs)
 
-    async def of_endpoints(self) -> StormResult:
+    async def from_endpoints(self) -> StormResult:
         """Runs a storm in which every endpoint receives one event."""
         return await self._storm(self.hosts_url, EACH_HOST, HOSTS)
 
@@ -82,31 +82,31 @@ class Storms:
             await _check_health(client, side)
             # Warm up the quiet destination's connection.
             await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= 10)
-            [calm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= _CALM_JOBS)
+            [baseline_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda jobs: jobs >= _BASELINE_JOBS)
             await asyncio.to_thread(fetch_arrivals, url, forget=True)
             began_s, before_s = time.monotonic(), cpu.process_cpu_s(side.replica.process.pid)
             await side.connection.execute(insert.encode(), {"jobs": jobs, "first": 0, "topic": TOPIC})
-            watch = _Watch()
-            watching = asyncio.create_task(watch.until_arrived(client, side, url, jobs))
-            [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda _: watching.done())
-            await watching
+            monitor = _Monitor()
+            monitoring = asyncio.create_task(monitor.until_arrived(client, side, url, jobs))
+            [storm_ms] = await waits_ms(side, [QUIET], _QUIET_PER_S, until=lambda _: monitoring.done())
+            await monitoring
             spent_s = cpu.process_cpu_s(side.replica.process.pid) - before_s
             failed = await value(side.connection, _FAILED)
         return StormResult(
             p99_ms=round(p99(storm_ms), 1),
-            calm_p99_ms=round(p99(calm_ms), 1),
-            per_s=round(watch.arrived / (watch.last_s - began_s)),
+            calm_p99_ms=round(p99(baseline_ms), 1),
+            per_s=round(monitor.arrived / (monitor.last_s - began_s)),
             ms_a_job=round(1000 * spent_s / jobs, 2),
-            slowest_health_check_ms=round(max(watch.health_checks_ms), 1),
-            oldest_beat_s=round(max(watch.beats_s), 1),
-            shortest_lease_s=round(min(watch.leases_s), 1),
+            slowest_health_check_ms=round(max(monitor.health_checks_ms), 1),
+            oldest_beat_s=round(max(monitor.beats_s), 1),
+            shortest_lease_s=round(min(monitor.leases_s), 1),
             memory_mib=round(side.peak_mib),
-            lost=jobs - watch.arrived + side.ledger.counts()["lost"],
+            lost=jobs - monitor.arrived + side.ledger.counts()["lost"],
             failed=failed,
         )
 
 
-class _Watch:
+class _Monitor:
     """Samples health check latency, heartbeat age, remaining lease time and the storm's progress."""
 
     def __init__(self) -> None:
@@ -118,17 +118,17 @@ class _Watch:
     async def until_arrived(self, client: httpx.AsyncClient, side: Tenants, url: str, jobs: int) -> None:
         """Samples until all jobs have arrived, or until no job has arrived for `WAIT_TIMEOUT_S`."""
         counting = asyncio.create_task(
-            eventually(lambda: self._is_over(url, jobs), within_s=None, every_s=_WATCHED_EVERY_S)
+            eventually(lambda: self._is_done(url, jobs), within_s=None, every_s=_SAMPLE_INTERVAL_S)
         )
         while not counting.done():
             self.health_checks_ms.append(await _check_health(client, side))
             beat_s, lease_s = await value(side.connection, _AGES)
             self.beats_s.append(beat_s)
             self.leases_s += [lease_s] * (lease_s is not None)
-            await asyncio.wait([counting], timeout=_WATCHED_EVERY_S)
+            await asyncio.wait([counting], timeout=_SAMPLE_INTERVAL_S)
         await counting
 
-    async def _is_over(self, url: str, jobs: int) -> bool:
+    async def _is_done(self, url: str, jobs: int) -> bool:
         _, keys = await asyncio.to_thread(fetch_arrivals, url)
         if keys > self.arrived:
             self.arrived, self.last_s = keys, time.monotonic()
@@ -146,9 +146,9 @@ async def storms(sandbox: Sandbox, postgres: Postgres, chain: CertChain) -> Asyn
             yield Storms(await template(sandbox, postgres, "storms", population, served), closing_url, hosts_url)
 
 
-def summarize(turns: Sequence[StormResult]) -> StormResult:
+def summarize(rounds: Sequence[StormResult]) -> StormResult:
     """Combines the rounds, using the sum for `lost` and `failed` and the median for all other fields."""
-    columns = {name: [getattr(each, name) for each in turns] for name in StormResult.__dataclass_fields__}
+    columns = {name: [getattr(each, name) for each in rounds] for name in StormResult.__dataclass_fields__}
     return StormResult(
         **{name: (sum if name in {"lost", "failed"} else statistics.median)(c) for name, c in columns.items()}
     )
@@ -156,6 +156,6 @@ def summarize(turns: Sequence[StormResult]) -> StormResult:
 
 async def _check_health(client: httpx.AsyncClient, side: Tenants) -> float:
     """Returns the response time of `/livez` in milliseconds."""
-    asked_s = time.monotonic()
+    started_s = time.monotonic()
     (await client.get(f"http://127.0.0.1:{side.port}/livez")).raise_for_status()
-    return 1000 * (time.monotonic() - asked_s)
+    return 1000 * (time.monotonic() - started_s)

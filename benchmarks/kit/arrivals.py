@@ -33,7 +33,7 @@ class Arrivals:
         self._waiting.clear()
 
     async def __aenter__(self) -> Self:
-        self._listening = listening(self._take)
+        self._listening = listening(self._handle)
         self._port = await self._listening.__aenter__()
         return self
 
@@ -42,7 +42,7 @@ class Arrivals:
     ) -> None:
         await self._listening.__aexit__(kind, error, trace)
 
-    def _take(self, sink: Sink, head: bytes, _request: bytes) -> None:
+    def _handle(self, sink: Sink, head: bytes, _request: bytes) -> None:
         self.at_s.setdefault(int(header(head, b"relay-sequence")), sink.at_s)
         if self.hang and head.startswith(b"post " + HANGING_PATH.encode()):
             self.hung += 1

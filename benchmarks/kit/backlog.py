@@ -18,7 +18,7 @@ from benchmarks.kit import cpu
 from benchmarks.kit.payloads import order_json
 from benchmarks.kit.side_runner import SideRunner
 from benchmarks.kit.sides import SLOTS, Side
-from benchmarks.peers.verbs import Job
+from benchmarks.peers.commands import Job
 from relay.local.sandbox import Sandbox
 from tests.support import oracle
 from tests.support.postgres import Postgres
@@ -26,7 +26,7 @@ from tests.support.sink import RESPONSE_WITH_LENGTH, Sink, listening
 from tests.support.waiting import eventually_sync
 
 _PAYLOAD_BYTES = 500
-_AT_ONCE = 1_000
+_BATCH_SIZE = 1_000
 # PostgreSQL compresses each value separately, so reusing orders shortens the setup without changing any cost.
 _DISTINCT_ORDERS = 500
 # Senders may wrap or reformat a payload, but none changes the contents of a JSON string.
@@ -69,16 +69,16 @@ class RoundResult:
     out_of_order: int
 
 
-def summarize(turns: Sequence[RoundResult]) -> RoundResult:
+def summarize(rounds: Sequence[RoundResult]) -> RoundResult:
     """Combines the rounds, using the median for rates and times and the sum for counts."""
     return RoundResult(
-        per_s=round(statistics.median(each.per_s for each in turns), 1),
-        client_ms=round(statistics.median(each.client_ms for each in turns), 3),
-        postgres_ms=round(statistics.median(each.postgres_ms for each in turns), 3),
-        missing=sum(each.missing for each in turns),
-        repeated=sum(each.repeated for each in turns),
-        unsigned=sum(each.unsigned for each in turns),
-        out_of_order=sum(each.out_of_order for each in turns),
+        per_s=round(statistics.median(each.per_s for each in rounds), 1),
+        client_ms=round(statistics.median(each.client_ms for each in rounds), 3),
+        postgres_ms=round(statistics.median(each.postgres_ms for each in rounds), 3),
+        missing=sum(each.missing for each in rounds),
+        repeated=sum(each.repeated for each in rounds),
+        unsigned=sum(each.unsigned for each in rounds),
+        out_of_order=sum(each.out_of_order for each in rounds),
     )
 
 
@@ -101,14 +101,14 @@ def numbered_jobs(count: int, entities: int, *, order_bytes: int | None = None) 
 @contextmanager
 def start_sender(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slots: int = SLOTS) -> Iterator[Sender]:
     """Starts a system in its own database. Its process is suspended while the backlog is inserted."""
-    stage = SideRunner(sandbox, postgres, side)
-    with stage.running(url, slots) as process, stage.connect() as connection:
+    runner = SideRunner(sandbox, postgres, side)
+    with runner.running(url, slots) as process, runner.connect() as connection:
 
         def load(jobs: Sequence[Job]) -> None:
             process.send_signal(signal.SIGSTOP)
-            with stage.producer() as put:
-                for start in range(0, len(jobs), _AT_ONCE):
-                    put(jobs[start : start + _AT_ONCE])
+            with runner.producer() as put:
+                for start in range(0, len(jobs), _BATCH_SIZE):
+                    put(jobs[start : start + _BATCH_SIZE])
 
         def release() -> None:
             process.send_signal(signal.SIGCONT)
@@ -116,18 +116,18 @@ def start_sender(sandbox: Sandbox, postgres: Postgres, side: Side, url: str, slo
         yield Sender(postgres, connection, side.left, [process], load, release, side.is_relay)
 
 
-def run_round(start: SenderFactory, jobs: Sequence[Job], *, answer_ms: float, seconds: float) -> RoundResult:
+def run_round(start: SenderFactory, jobs: Sequence[Job], *, response_ms: float, seconds: float) -> RoundResult:
     """Measures from the release of the backlog until every job is delivered and recorded, or for `seconds`."""
     requests: list[bytes] = []
 
-    def take(sink: Sink, _head: bytes, request: bytes) -> None:
+    def handle(sink: Sink, _head: bytes, request: bytes) -> None:
         requests.append(request)
-        if answer_ms:
-            asyncio.get_running_loop().call_later(answer_ms / 1000, answer, sink)
+        if response_ms:
+            asyncio.get_running_loop().call_later(response_ms / 1000, respond, sink)
         else:
-            answer(sink)
+            respond(sink)
 
-    def answer(sink: Sink) -> None:
+    def respond(sink: Sink) -> None:
         if not sink.transport.is_closing():
             sink.transport.write(RESPONSE_WITH_LENGTH)
 
@@ -146,10 +146,10 @@ def run_round(start: SenderFactory, jobs: Sequence[Job], *, answer_ms: float, se
                 every_s=0.02,
             )
             arrived, spent = requests.copy(), meter.spent()
-        return _judged(jobs, arrived, spent, is_relay=sender.is_relay)
+        return _check_round(jobs, arrived, spent, is_relay=sender.is_relay)
 
     async def receive() -> RoundResult:
-        async with listening(take) as port:
+        async with listening(handle) as port:
             return await asyncio.to_thread(send, f"http://127.0.0.1:{port}/")
 
     return asyncio.run(receive())
@@ -165,7 +165,7 @@ def count_inversions(numbers: Sequence[int], entity_of: Callable[[int], str | No
     return len(oracle.inversions(oracle.Request(number, entity_of(number)) for number in counted))
 
 
-def _judged(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.CpuUsage, *, is_relay: bool) -> RoundResult:
+def _check_round(jobs: Sequence[Job], requests: Sequence[bytes], spent: cpu.CpuUsage, *, is_relay: bool) -> RoundResult:
     numbers = [int(number) for request in requests for number in _NUMBER.findall(request)]
     seen = [oracle.Request(number) for number in numbers]
     missing = len(oracle.lost(seen, range(len(jobs))))

@@ -25,32 +25,34 @@ class Comparison:
     ratios: Sequence[float] = ()
 
     def __str__(self) -> str:
-        spread = f"   turns from {min(self.ratios):.2f} to {max(self.ratios):.2f}" if len(self.ratios) > 1 else ""
+        spread = (
+            f"   rounds range from {min(self.ratios):.2f} to {max(self.ratios):.2f}" if len(self.ratios) > 1 else ""
+        )
         return f"{self.name:22}{self.case:10.2f}{self.baseline:10.2f} {self.unit:5}{self.ratio:6.2f}{spread}"
 
 
 async def run_alternating(
-    case: S, baseline: S, turns: int, measure: Callable[[S, int], Awaitable[T]]
+    case: S, baseline: S, rounds: int, measure: Callable[[S, int], Awaitable[T]]
 ) -> list[tuple[T, T]]:
     """Returns a (case, baseline) measurement for each round, alternating which of the two runs first."""
     found = []
-    for turn in range(turns):
-        if turn % 2:
-            found.append((await measure(case, turn), await measure(baseline, turn)))
+    for round_index in range(rounds):
+        if round_index % 2:
+            found.append((await measure(case, round_index), await measure(baseline, round_index)))
         else:
-            other = await measure(baseline, turn)
-            found.append((await measure(case, turn), other))
+            other = await measure(baseline, round_index)
+            found.append((await measure(case, round_index), other))
     return found
 
 
-def compare_pairs(name: str, unit: str, turns: Sequence[tuple[float, float]]) -> Comparison:
+def compare_pairs(name: str, unit: str, rounds: Sequence[tuple[float, float]]) -> Comparison:
     """Builds a `Comparison` from (case, baseline) measurements."""
-    case, baseline = map(statistics.median, zip(*turns, strict=True))
-    ratios = [ours / other for ours, other in turns]
+    case, baseline = map(statistics.median, zip(*rounds, strict=True))
+    ratios = [ours / other for ours, other in rounds]
     return Comparison(name, unit, case, baseline, statistics.median(ratios), ratios)
 
 
-def as_figures(comparisons: Collection[Comparison]) -> Figures:
+def to_results(comparisons: Collection[Comparison]) -> Figures:
     """Returns the comparisons for the JSON report: `ratios`, and `measured` with each [case, baseline] pair."""
     return {
         "ratios": {each.name: round(each.ratio, 3) for each in comparisons},

@@ -50,8 +50,8 @@ def process_cpu_s(pid: int) -> float:
 
 def tree_s(pid: int) -> float:
     """Returns the user and system CPU time of a process, its running children and its reaped children."""
-    waited_for = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    return sum(map(process_cpu_s, (pid, *child_pids(pid)))) + sum(map(int, waited_for)) / _TICKS_PER_S
+    reaped_ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+    return sum(map(process_cpu_s, (pid, *child_pids(pid)))) + sum(map(int, reaped_ticks)) / _TICKS_PER_S
 
 
 def child_pids(pid: int) -> list[int]:

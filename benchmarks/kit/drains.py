@@ -85,39 +85,39 @@ class DrainRunner:
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
-        figures = DrainResult(
+        result = DrainResult(
             f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_cpu_s(process.pid) - before_s
         )
         process.communicate()
         assert fetch_arrivals(self.url, forget=True) == (jobs, jobs)
-        return figures
+        return result
 
     def deliveries(self, side: Side, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
         """Measures `jobs` deliveries. `checkpoint` adds a checkpoint after the insert, to force full-page writes."""
-        stage = SideRunner(self._sandbox, self._postgres, side.trusting(self._chain))
-        return self.deliver(stage, jobs, payload_bytes, checkpoint=checkpoint)
+        runner = SideRunner(self._sandbox, self._postgres, side.trusting(self._chain))
+        return self.deliver(runner, jobs, payload_bytes, checkpoint=checkpoint)
 
-    def deliver(self, stage: SideRunner, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
+    def deliver(self, runner: SideRunner, jobs: int, payload_bytes: int, *, checkpoint: bool = False) -> DrainResult:
         """Like `deliveries`, but with a `SideRunner` that the caller can continue to use."""
-        side = stage.side
-        with stage.connect() as connection:
+        side = runner.side
+        with runner.connect() as connection:
             # A session reports its row statistics up to 10 s late. So dead rows are counted only while the system has
             # no sessions, which means that the count includes the warm-up jobs.
             dead_before = _dead_rows(connection)
-            with stage.running(self.url) as process:
+            with runner.running(self.url) as process:
                 process.send_signal(signal.SIGSTOP)
                 fetch_arrivals(self.url, forget=True)
-                stage.insert(jobs, payload_bytes)
+                runner.insert(jobs, payload_bytes)
                 connection.execute("ANALYZE")
                 if checkpoint:
                     connection.execute("CHECKPOINT")
-                before = stage.used(connection)
+                before = runner.used(connection)
                 meter = cpu.Meter(self._postgres, [process])
                 process.send_signal(signal.SIGCONT)
                 requests, keys = self._all_arrived(side, jobs, process)
-                stage.drained(connection, process)
+                runner.drained(connection, process)
                 spent = meter.spent()
-                used = stage.used(connection).since(before)
+                used = runner.used(connection).since(before)
             dead = _dead_rows(connection) - dead_before
         return DrainResult(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
@@ -142,7 +142,7 @@ class DrainRunner:
 
 def wait_for_disconnects(connection: psycopg.Connection) -> None:
     """Waits until the database has no other sessions."""
-    eventually_sync(lambda: fetch_row(connection, _CLIENTS) == (0,), "the end of the other sessions")
+    eventually_sync(lambda: fetch_row(connection, _CLIENTS) == (0,), "the other sessions to end")
 
 
 def _dead_rows(connection: psycopg.Connection) -> int:

@@ -13,12 +13,12 @@ DOMAIN = "customers.test"
 _getaddrinfo = socket.getaddrinfo
 
 
-def _locally(host: Any, port: Any, family: int = 0, *arguments: Any, **keywords: Any) -> Any:
+def _resolve_locally(host: Any, port: Any, family: int = 0, *arguments: Any, **keywords: Any) -> Any:
     if isinstance(host, bytes) and host.endswith(DOMAIN.encode()):
         host, family = b"localhost", socket.AF_INET
     return _getaddrinfo(host, port, family, *arguments, **keywords)
 
 
 if __name__ == "__main__":
-    socket.getaddrinfo = _locally
+    socket.getaddrinfo = _resolve_locally
     main()

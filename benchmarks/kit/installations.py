@@ -22,13 +22,13 @@ _SESSIONS = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE '
 def make_installation(sandbox: Sandbox, dsn: str = "", *, release: str | None = None) -> Installation:
     """Returns an installation of the working tree or a `release`, with default settings and without the fork server."""
     folder = Path(tempfile.mkdtemp(dir=sandbox.path))
-    made = (
+    installation = (
         release_installation(release, sandbox, folder, dsn)
         if release
         else Installation(sandbox, folder, dsn, fresh=True)
     )
-    made.base_settings = {}
-    return made
+    installation.base_settings = {}
+    return installation
 
 
 async def create_migrated_db(postgres: Postgres, database: str) -> str:

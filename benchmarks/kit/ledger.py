@@ -58,21 +58,21 @@ class Ledger:
             self.at_s[job] = self.last_s = at_s
             self._awaited.discard(job)
 
-    async def until(self, holds: Callable[[], bool], within_s: float | None = None) -> bool:
-        """Waits until `holds` returns true, and returns its final result.
+    async def until(self, condition: Callable[[], bool], within_s: float | None = None) -> bool:
+        """Waits until `condition` returns true, and returns its final result.
 
         Stops waiting after `within_s`. Without `within_s`, stops when no job has arrived for `WAIT_TIMEOUT_S`.
         """
         began_s = time.monotonic()
 
-        def is_over() -> bool:
+        def is_done() -> bool:
             for replica in self.replicas:
                 assert replica.is_alive, f"a replica has ended: {replica.log[-2000:]}"
             ends_s = began_s + within_s if within_s else max(began_s, self.last_s) + WAIT_TIMEOUT_S
-            return holds() or time.monotonic() > ends_s
+            return condition() or time.monotonic() > ends_s
 
-        await eventually(is_over, within_s=None, every_s=0.01)
-        return holds()
+        await eventually(is_done, within_s=None, every_s=0.01)
+        return condition()
 
     async def drained(self, within_s: float | None = None) -> bool:
         """Waits until all expected jobs have arrived, and returns whether they have."""
@@ -121,5 +121,5 @@ async def commit_at_rate(
 def report_totals(totals: Counter[str]) -> Figures:
     """Prints the summed `Ledger.counts`, and returns them with a `faults` message for each nonzero error count."""
     print("  ".join(f"{name} {number}" for name, number in totals.items()))
-    faults = [f"{name}: {number}" for name, number in totals.items() if number and name != "delivered"]
-    return {"faults": faults, **totals}
+    errors = [f"{name}: {number}" for name, number in totals.items() if number and name != "delivered"]
+    return {"faults": errors, **totals}

@@ -14,7 +14,7 @@ from benchmarks.kit import cpu
 from benchmarks.kit.side_runner import DatabaseUsage, SideRunner, instrumented_postgres
 from benchmarks.kit.sides import SLOTS, Side
 from benchmarks.kit.tls import CertChain
-from benchmarks.peers.verbs import Job
+from benchmarks.peers.commands import Job
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.sink import RESPONSE_WITH_LENGTH, Sink, listening
@@ -51,7 +51,7 @@ class RunningSide:
     """
 
     postgres: Postgres
-    stage: SideRunner
+    runner: SideRunner
     process: subprocess.Popen[bytes]
     connection: psycopg.Connection
     arrivals: asyncio.Queue[Arrival]
@@ -62,17 +62,17 @@ class RunningSide:
         """Returns the arrivals since the last call."""
         return [self.arrivals.get_nowait() for _ in range(self.arrivals.qsize())]
 
-    def spending(self) -> Callable[[], Cost]:
+    def start_meter(self) -> Callable[[], Cost]:
         """Starts a measurement, and returns a function that reports the cost since then."""
         producers = [pid for (pid,) in self.connection.execute(_PRODUCERS)]
-        before = self.stage.used(self.connection)
+        before = self.runner.used(self.connection)
         inserted_s = sum(map(cpu.process_cpu_s, producers))
         meter = cpu.Meter(self.postgres, [self.process, *self.others])
 
         def spent() -> Cost:
             total = meter.spent()
             inserting_s = sum(map(cpu.process_cpu_s, producers)) - inserted_s
-            used = self.stage.used(self.connection).since(before)
+            used = self.runner.used(self.connection).since(before)
             return Cost(total.client_s, total.postgres_s - inserting_s, inserting_s, used)
 
         return spent
@@ -86,22 +86,22 @@ async def running_side(
     slots: int = SLOTS,
     chain: CertChain | None = None,
     *,
-    answer_ms: float = 0,
+    response_ms: float = 0,
     processes: int = 1,
 ) -> AsyncIterator[RunningSide]:
     """Starts a system in its own database. With `chain`, the receiver uses TLS."""
-    async with receiver(chain, answer_ms) as (url, arrivals), contextlib.AsyncExitStack() as stack:
-        stage = await asyncio.to_thread(SideRunner, sandbox, postgres, side.trusting(chain))
+    async with receiver(chain, response_ms) as (url, arrivals), contextlib.AsyncExitStack() as stack:
+        runner = await asyncio.to_thread(SideRunner, sandbox, postgres, side.trusting(chain))
         process, *others = [
-            await stack.enter_async_context(in_thread(stage.running(url, slots))) for _ in range(processes)
+            await stack.enter_async_context(in_thread(runner.running(url, slots))) for _ in range(processes)
         ]
-        async with in_thread(stage.producer()) as put:
-            with stage.connect() as connection:
+        async with in_thread(runner.producer()) as put:
+            with runner.connect() as connection:
 
-                async def put_aside(jobs: Sequence[Job]) -> float:
+                async def put_in_thread(jobs: Sequence[Job]) -> float:
                     return await asyncio.to_thread(put, jobs)
 
-                started = RunningSide(postgres, stage, process, connection, arrivals, put_aside, others)
+                started = RunningSide(postgres, runner, process, connection, arrivals, put_in_thread, others)
                 started.arrived()
                 yield started
 
@@ -128,17 +128,17 @@ async def in_thread(context: AbstractContextManager[_T]) -> AsyncIterator[_T]:
 
 @contextlib.asynccontextmanager
 async def receiver(
-    chain: CertChain | None = None, answer_ms: float = 0
+    chain: CertChain | None = None, response_ms: float = 0
 ) -> AsyncIterator[tuple[str, asyncio.Queue[Arrival]]]:
-    """Runs a receiver that responds after `answer_ms`, and yields its URL and its queue of arrivals."""
+    """Runs a receiver that responds after `response_ms`, and yields its URL and its queue of arrivals."""
     arrivals: asyncio.Queue[Arrival] = asyncio.Queue()
 
-    def take(sink: Sink, head: bytes, request: bytes) -> None:
+    def handle(sink: Sink, head: bytes, request: bytes) -> None:
         arrivals.put_nowait(Arrival(sink.at_s, request[len(head) :]))
-        if answer_ms:
-            asyncio.get_running_loop().call_later(answer_ms / 1000, sink.transport.write, RESPONSE_WITH_LENGTH)
+        if response_ms:
+            asyncio.get_running_loop().call_later(response_ms / 1000, sink.transport.write, RESPONSE_WITH_LENGTH)
         else:
             sink.transport.write(RESPONSE_WITH_LENGTH)
 
-    async with listening(take, chain.server() if chain else None) as port:
+    async with listening(handle, chain.server() if chain else None) as port:
         yield f"{'https' if chain else 'http'}://127.0.0.1:{port}/", arrivals

@@ -17,7 +17,7 @@ import psycopg
 
 from benchmarks.kit import cpu
 from benchmarks.kit.sides import SLOTS, Side
-from benchmarks.peers.verbs import Job
+from benchmarks.peers.commands import Job
 from relay.local.sandbox import Sandbox
 from tests.support import postgres_versions
 from tests.support.postgres import Postgres
@@ -40,7 +40,7 @@ OPTIONS = {
 }
 # Only the system under test connects as postgres. BEGIN, SET and COMMIT count as statements. Foreign key checks are
 # excluded, because they run as the table's owner even for the producer's INSERT.
-_USED = b"""
+_USAGE = b"""
 SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.query ILIKE %s), 0)::bigint,
        coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint,
        pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint
@@ -48,9 +48,9 @@ SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.calls) FILTER (WHERE s.
  WHERE s.dbid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
    AND s.userid = 'postgres'::regrole AND s.query NOT LIKE 'SELECT %% FROM ONLY %%'
 """
-MajorOption = Annotated[str, "a major version of PostgreSQL, or the demo's"]
+MajorOption = Annotated[str, "PostgreSQL major version, or `embedded` for the server that the demo uses"]
 WARM_UP = 4  # warm-up jobs per slot
-_JOBS_AT_ONCE, _BYTES_AT_ONCE = 1_000, 16 << 20
+_MAX_BATCH_JOBS, _MAX_BATCH_BYTES = 1_000, 16 << 20
 
 
 @dataclass(frozen=True)
@@ -88,10 +88,10 @@ class SideRunner:
     def insert(self, jobs: int, payload_bytes: int) -> None:
         """Commits `jobs` jobs, each with a payload of `payload_bytes`."""
         payload = json.dumps("x" * (payload_bytes - 2))
-        at_once = max(1, min(_JOBS_AT_ONCE, _BYTES_AT_ONCE // payload_bytes))
+        batch_size = max(1, min(_MAX_BATCH_JOBS, _MAX_BATCH_BYTES // payload_bytes))
         with self.producer() as put:
-            for start in range(0, jobs, at_once):
-                put([(payload, self.key(number)) for number in range(start, min(jobs, start + at_once))])
+            for start in range(0, jobs, batch_size):
+                put([(payload, self.key(number)) for number in range(start, min(jobs, start + batch_size))])
 
     def key(self, number: int) -> str | None:
         """Returns the entity key for the job with this index, or None for unordered jobs."""
@@ -108,12 +108,12 @@ class SideRunner:
         ) as process:
             assert process.stdin is not None
             assert process.stdout is not None
-            lines, answers = process.stdin, process.stdout
+            lines, commit_times = process.stdin, process.stdout
 
             def put(jobs: Sequence[Job]) -> float:
                 lines.write(json.dumps(jobs) + "\n")
                 lines.flush()
-                return float(answers.readline())
+                return float(commit_times.readline())
 
             yield put
         assert process.returncode == 0, f"the producer of {self.side.name} failed"
@@ -128,7 +128,7 @@ class SideRunner:
 
     def used(self, connection: psycopg.Connection) -> DatabaseUsage:
         """Returns the system's cumulative database usage."""
-        [counts] = connection.execute(_USED, (self.side.claim,)).fetchall()
+        [counts] = connection.execute(_USAGE, (self.side.claim,)).fetchall()
         return DatabaseUsage(*counts)
 
     @contextmanager

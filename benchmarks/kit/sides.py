@@ -10,8 +10,8 @@ from benchmarks.peers import runtimes
 from tests.support.program import ROOT
 
 SLOTS = 64
-_OUR_LEFT = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
-_TEXTBOOKS_LEFT = "SELECT count(*) FROM textbook.job WHERE status <> 'done'"
+_RELAY_UNDELIVERED = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
+_TEXTBOOK_UNDELIVERED = "SELECT count(*) FROM textbook.job WHERE status <> 'done'"
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ class Side:
 
     name: str
     file: str
-    left: str = _OUR_LEFT
+    left: str = _RELAY_UNDELIVERED
     table: str = "outbox.job"
     claim: str = "%claims + %"
     lanes: str = ""
@@ -68,7 +68,7 @@ RELAY = Side("relay, unordered", "ours.py", kept="SELECT count(*) FROM outbox.jo
 ONE_JOB_PER_LANE = replace(RELAY, name="relay, one job a lane", lanes="each")
 TWENTY_LANES = replace(RELAY, name="relay, 20 lanes", lanes="20")
 TEXTBOOK = Side("textbook, our table", "textbook.py", environment={"BENCH_TABLE": "ours"})
-LEAN_TEXTBOOK = Side("textbook, its own table", "textbook.py", _TEXTBOOKS_LEFT, "textbook.job")
+LEAN_TEXTBOOK = Side("textbook, its own table", "textbook.py", _TEXTBOOK_UNDELIVERED, "textbook.job")
 _PEERS = (
     Side(
         "pgqueuer",
@@ -101,7 +101,7 @@ _PEERS = (
 )
 PEERS = tuple(peer for peer in _PEERS if runtimes.has_npm() or not peer.file.endswith(".mjs"))
 SKIPPED_PEERS_NOTICE = (
-    "" if runtimes.has_npm() else "without graphile-worker and pg-boss: there is no npm to install Node.js with"
+    "" if runtimes.has_npm() else "graphile-worker and pg-boss are skipped, because npm is not installed"
 )
 
 

@@ -11,9 +11,9 @@ from benchmarks.kit.sides import Side
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 
-_SETTLES_S = 1.0
+_RAMP_UP_S = 1.0
 # An upper bound on the throughput of every system.
-_MOST_PER_S = 15_000
+_MAX_PER_S = 15_000
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,7 @@ class SteadyState:
     postgres_core: float
 
     @property
-    def of_ideal(self) -> float:
+    def vs_ideal(self) -> float:
         """Throughput as a fraction of the ideal, which is concurrency divided by response time."""
         return self.per_s * self.delay_s / self.in_flight
 
@@ -42,14 +42,14 @@ def measure_steady_state(
     sandbox: Sandbox, postgres: Postgres, side: Side, in_flight: int, delay_s: float, seconds: float
 ) -> SteadyState:
     """Counts arrivals for `seconds`, starting 1 s after the release of a backlog that outlasts the measurement."""
-    stage = SideRunner(sandbox, postgres, side)
-    most_per_s = in_flight / delay_s if delay_s else _MOST_PER_S
-    with receiver(1000 * delay_s) as url, stage.running(url, in_flight) as process, stage.connect() as connection:
+    runner = SideRunner(sandbox, postgres, side)
+    max_per_s = in_flight / delay_s if delay_s else _MAX_PER_S
+    with receiver(1000 * delay_s) as url, runner.running(url, in_flight) as process, runner.connect() as connection:
         process.send_signal(signal.SIGSTOP)
-        stage.insert(int(most_per_s * (_SETTLES_S + seconds + 1)), 500)
+        runner.insert(int(max_per_s * (_RAMP_UP_S + seconds + 1)), 500)
         connection.execute("ANALYZE")
         process.send_signal(signal.SIGCONT)
-        time.sleep(_SETTLES_S)
+        time.sleep(_RAMP_UP_S)
         before, meter = fetch_arrivals(url)[0], cpu.Meter(postgres, [process])
         time.sleep(seconds)
         jobs, spent = fetch_arrivals(url)[0] - before, meter.spent()

@@ -16,7 +16,7 @@ class DatabaseLedger(Ledger):
         self._named = named
         #: The receiver's response time.
         self.delay_s = 0.0
-        self.in_flight = self.most_in_flight = 0
+        self.in_flight = self.peak_in_flight = 0
         #: Counts requests whose Relay-Database header is wrong, missing, or present despite a single database.
         self.misnamed = 0
 
@@ -26,21 +26,21 @@ class DatabaseLedger(Ledger):
     @contextlib.asynccontextmanager
     async def served(self) -> AsyncIterator[str]:
         """Runs the receiver, and yields its URL."""
-        async with listening(self._take) as port:
+        async with listening(self._handle) as port:
             yield f"http://127.0.0.1:{port}/"
 
-    def _take(self, sink: Sink, head: bytes, _request: bytes) -> None:
+    def _handle(self, sink: Sink, head: bytes, _request: bytes) -> None:
         topic = header(head, b"relay-topic")
         job = topic.decode(), int(header(head, b"relay-sequence"))
         self.record(job, header(head, b"relay-entity-key") or None, sink.at_s)
         self.misnamed += header(head, b"relay-database") != (topic if self._named else b"")
         self.in_flight += 1
-        self.most_in_flight = max(self.most_in_flight, self.in_flight)
+        self.peak_in_flight = max(self.peak_in_flight, self.in_flight)
         if self.delay_s:
-            asyncio.get_running_loop().call_later(self.delay_s, self._answer, sink)
+            asyncio.get_running_loop().call_later(self.delay_s, self._respond, sink)
         else:
-            self._answer(sink)
+            self._respond(sink)
 
-    def _answer(self, sink: Sink) -> None:
+    def _respond(self, sink: Sink) -> None:
         self.in_flight -= 1
         sink.transport.write(RESPONSE)

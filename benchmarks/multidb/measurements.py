@@ -22,8 +22,8 @@ from tests.support.queries import value
 from tests.support.waiting import eventually
 
 _BUSY = "db0"
-_SINGLES_PER_S = 100
-_THAWING_S = 0.5
+_SINGLE_JOBS_PER_S = 100
+_RESUME_S = 0.5
 _SLOW_S = 0.05
 _IDLE_S = 60.0
 # How long to watch the connection count. An idle replica's loops coincide every 5 s, and an extra connection caused by
@@ -45,17 +45,17 @@ class Drain:
 async def deliveries(servers: Servers, plan: Plan) -> Comparison:
     """Compares throughput between a backlog spread over many databases and the same backlog in one database."""
     async with servers.databases(plan.databases) as many, servers.databases() as one:
-        turns = await _drains(servers, plan, {f"{plan.databases} databases": many, "one database": one})
-    return compare_pairs("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in turns])
+        rounds = await _drains(servers, plan, {f"{plan.databases} databases": many, "one database": one})
+    return compare_pairs("deliveries", "/s", [(ours.per_s, other.per_s) for ours, other in rounds])
 
 
 async def cpu_time(servers: Servers, plan: Plan) -> Comparison:
     """Compares jobs per replica CPU second with one database, between the working tree and the baseline release."""
     # The ratio is close to 1, so use more and shorter rounds, which are less sensitive to drift in machine speed.
-    plan = replace(plan, jobs=plan.jobs // 4, turns=2 * plan.turns - 1)
+    plan = replace(plan, jobs=plan.jobs // 4, rounds=2 * plan.rounds - 1)
     async with servers.databases() as now, servers.databases(release=BASELINE_COMMIT) as before:
-        turns = await _drains(servers, plan, {"this tree": now, "the earlier release": before})
-    return compare_pairs("cpu", "/s", [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in turns])
+        rounds = await _drains(servers, plan, {"this tree": now, "the earlier release": before})
+    return compare_pairs("cpu", "/s", [(1000 / ours.client_ms, 1000 / other.client_ms) for ours, other in rounds])
 
 
 async def quiet(servers: Servers, plan: Plan) -> Comparison:
@@ -74,27 +74,29 @@ async def quiet(servers: Servers, plan: Plan) -> Comparison:
         assert await side.ledger.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
         side.replica.signal(signal.SIGSTOP)
 
-    async def p99_ms(side: Databases, _turn: int) -> float:
+    async def p99_ms(side: Databases, _round_index: int) -> float:
         # End a round early on a fast machine, so that the backlog lasts for all rounds.
-        enough = side.ledger.arrived + plan.backlog // (plan.turns + 2)
+        enough = side.ledger.arrived + plan.backlog // (plan.rounds + 2)
         side.replica.signal(signal.SIGCONT)
-        await asyncio.sleep(_THAWING_S)
+        await asyncio.sleep(_RESUME_S)
         # db2 is on the same server as the busy database.
         database, destination = ("db2", DESTINATION) if side is many else (_BUSY, QUIET)
-        committed = await _singles(side, [database], plan.turn_s, destination, lambda: side.ledger.arrived >= enough)
+        committed = await _commit_single_jobs(
+            side, [database], plan.round_s, destination, lambda: side.ledger.arrived >= enough
+        )
         found = await _p99_ms(side, committed)
         side.replica.signal(signal.SIGSTOP)
         return found
 
     async with servers.databases(plan.databases) as many, servers.databases(release=BASELINE_COMMIT) as before:
         await asyncio.gather(fill(many), fill(before))
-        turns = await run_alternating(many, before, plan.turns, p99_ms)
-        print(f"  drained meanwhile: {many.ledger.arrived} jobs, and {before.ledger.arrived} by the earlier release")
+        rounds = await run_alternating(many, before, plan.rounds, p99_ms)
+        print(f"  backlog jobs delivered: {many.ledger.arrived}, and {before.ledger.arrived} by the earlier release")
         for side in (many, before):
             unfinished = await side.jobs(_BUSY, only_unfinished=True)
             assert unfinished or plan.noisy, "the backlog ran out during the measurement"
             side.ledger.excuse(unfinished)
-    return compare_pairs("quiet", "ms", turns)
+    return compare_pairs("quiet", "ms", rounds)
 
 
 async def silent(servers: Servers, plan: Plan) -> Comparison:
@@ -103,22 +105,22 @@ async def silent(servers: Servers, plan: Plan) -> Comparison:
     # Every fourth database is on the first server.
     silenced = names[::4]
 
-    async def p99_ms(is_silent: bool, _turn: int) -> float:  # noqa: FBT001 - the case or the baseline
+    async def p99_ms(is_silent: bool, _round_index: int) -> float:  # noqa: FBT001 - the case or the baseline
         if is_silent:
-            valve.open.clear()
-        committed = await _singles(side, names, plan.turn_s)
+            proxy.open.clear()
+        committed = await _commit_single_jobs(side, names, plan.round_s)
         found = await _p99_ms(side, {job: at_s for job, at_s in committed.items() if job[0] not in silenced})
-        valve.open.set()
+        proxy.open.set()
         await side.ledger.drained()
         return found
 
     async with (
-        PausableProxy(servers.both[0].port) as valve,
-        servers.databases(plan.databases, ports=dict.fromkeys(silenced, valve.port)) as side,
+        PausableProxy(servers.both[0].port) as proxy,
+        servers.databases(plan.databases, ports=dict.fromkeys(silenced, proxy.port)) as side,
     ):
         # Warm up, because the first jobs in each database pay for statement planning.
-        await _singles(side, names, plan.turn_s)
-        return compare_pairs("silent", "ms", await run_alternating(True, False, plan.turns, p99_ms))  # noqa: FBT003 - `is_silent`
+        await _commit_single_jobs(side, names, plan.round_s)
+        return compare_pairs("silent", "ms", await run_alternating(True, False, plan.rounds, p99_ms))  # noqa: FBT003 - `is_silent`
 
 
 async def in_flight(servers: Servers, plan: Plan) -> int:
@@ -126,18 +128,18 @@ async def in_flight(servers: Servers, plan: Plan) -> int:
     async with servers.databases(plan.databases) as side:
         side.ledger.delay_s = _SLOW_S
         await _drain(servers, side, 2 * SLOTS * plan.databases)
-    return side.ledger.most_in_flight
+    return side.ledger.peak_in_flight
 
 
-async def connections(servers: Servers, plan: Plan, resting: asyncio.Event) -> int:
+async def connections(servers: Servers, plan: Plan, idle_started: asyncio.Event) -> int:
     """Returns the maximum connection count per database one minute after a backlog has drained.
 
-    Covers both a multi-database and a single-database replica. Sets `resting` when the idle minute begins. On a noisy
-    machine, waits for the count to drop to `IDLE_CONNECTIONS`.
+    Covers both a multi-database and a single-database replica. Sets `idle_started` when the idle minute begins. On a
+    noisy machine, waits for the count to drop to `IDLE_CONNECTIONS`.
     """
     counts = []
 
-    async def is_over() -> bool:
+    async def is_done() -> bool:
         counts.append(max(await many.sessions(), await one.sessions()))
         if plan.noisy:
             return counts[-1] <= IDLE_CONNECTIONS or len(counts) >= _WATCHED_IF_NOISY_S
@@ -147,10 +149,10 @@ async def connections(servers: Servers, plan: Plan, resting: asyncio.Event) -> i
         for side in (many, one):
             await _drain(servers, side, 500 * len(side.connections))
         loaded = await many.sessions(), await one.sessions()
-        resting.set()
+        idle_started.set()
         await asyncio.sleep(_IDLE_S)
-        await eventually(is_over, within_s=None, every_s=1)
-    print(f"  connections after the backlog: {loaded[0]} to one of several databases, {loaded[1]} to a single one")
+        await eventually(is_done, within_s=None, every_s=1)
+    print(f"  connections per database after the backlog: {loaded[0]} with many databases, {loaded[1]} with one")
     return counts[-1] if plan.noisy else max(counts)
 
 
@@ -158,21 +160,19 @@ async def _drains(servers: Servers, plan: Plan, sides: Mapping[str, Databases]) 
     """Drains backlogs with the case and the baseline alternately, after a warm-up. Prints each one's cost per job."""
     for side in sides.values():
         await _drain(servers, side, plan.jobs // 4)
-    turns = await run_alternating(*sides.values(), plan.turns, lambda side, _: _drain(servers, side, plan.jobs))
-    for name, drains in zip(sides, zip(*turns, strict=True), strict=True):
+    rounds = await run_alternating(*sides.values(), plan.rounds, lambda side, _: _drain(servers, side, plan.jobs))
+    for name, drains in zip(sides, zip(*rounds, strict=True), strict=True):
         client, postgres, statements = (
             statistics.median(getattr(each, cost) for each in drains)
             for cost in ("client_ms", "postgres_ms", "statements")
         )
-        print(
-            f"  {name}, for each job: replica {client:.3f} ms, servers {postgres:.3f} ms, {statements:.3f} statements"
-        )
-    return turns
+        print(f"  {name}, per job: replica {client:.3f} ms, servers {postgres:.3f} ms, {statements:.3f} statements")
+    return rounds
 
 
-async def _drain(servers: Servers, side: Databases, about: int) -> Drain:
-    """Commits roughly `about` jobs together, and waits until all have arrived."""
-    async with uncommitted_backlogs(side.connections, side.ledger, about) as jobs:
+async def _drain(servers: Servers, side: Databases, target_jobs: int) -> Drain:
+    """Commits roughly `target_jobs` jobs together, and waits until all have arrived."""
+    async with uncommitted_backlogs(side.connections, side.ledger, target_jobs) as jobs:
         calls = await _calls(servers, side)
         meters = [cpu.Meter(server, [side.replica.process]) for server in servers.both]
         began_s = time.monotonic()
@@ -191,16 +191,18 @@ async def _calls(servers: Servers, side: Databases) -> int:
     return sum([await value(each, _CALLS) for each in list(side.connections.values())[: len(servers.both)]])
 
 
-async def _singles(
+async def _commit_single_jobs(
     side: Databases,
     databases: Sequence[str],
     for_s: float,
     destination: str = DESTINATION,
-    over: Callable[[], bool] = bool,
+    should_stop: Callable[[], bool] = bool,
 ) -> dict[Job, float]:
-    """Commits single jobs round-robin to the databases, for `for_s` or until `over`. Returns their commit times."""
-    commit, most = partial(side.commit, destination=destination), for_s * _SINGLES_PER_S
-    return await commit_at_rate(commit, databases, _SINGLES_PER_S, until=lambda jobs: jobs >= most or over())
+    """Commits single jobs round-robin, for `for_s` or until `should_stop`. Returns their commit times."""
+    commit, max_jobs = partial(side.commit, destination=destination), for_s * _SINGLE_JOBS_PER_S
+    return await commit_at_rate(
+        commit, databases, _SINGLE_JOBS_PER_S, until=lambda jobs: jobs >= max_jobs or should_stop()
+    )
 
 
 async def _p99_ms(side: Databases, committed: Mapping[Job, float]) -> float:

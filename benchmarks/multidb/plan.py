@@ -12,7 +12,7 @@ IDLE_CONNECTIONS = 3
 
 @dataclass(frozen=True)
 class Plan:
-    """Each round measures throughput with `jobs` jobs, or latency for `turn_s`. The busy database has `backlog` jobs.
+    """Each round measures throughput with `jobs` jobs, or latency for `round_s`. The busy database has `backlog` jobs.
 
     A run that expects a `noisy` machine disables fsync.
     """
@@ -20,10 +20,10 @@ class Plan:
     databases: int
     jobs: int
     backlog: int
-    turns: int
-    turn_s: float
+    rounds: int
+    round_s: float
     noisy: bool
 
 
-LONG = Plan(databases=32, jobs=48_000, backlog=500_000, turns=5, turn_s=6, noisy=False)
-SHORT = Plan(databases=8, jobs=4_000, backlog=40_000, turns=3, turn_s=1, noisy=True)
+LONG = Plan(databases=32, jobs=48_000, backlog=500_000, rounds=5, round_s=6, noisy=False)
+SHORT = Plan(databases=8, jobs=4_000, backlog=40_000, rounds=3, round_s=1, noisy=True)

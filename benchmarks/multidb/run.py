@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Sequence
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.comparison import HEADING, as_figures
+from benchmarks.kit.comparison import HEADING, to_results
 from benchmarks.kit.ledger import report_totals
 from benchmarks.kit.side_runner import OPTIONS, instrumented_postgres
 from benchmarks.multidb import measurements
@@ -39,23 +39,23 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         servers = Servers(
             sandboxes[0], [stack.enter_context(instrumented_postgres(each, options=options)) for each in sandboxes]
         )
-        figures = await _measured(servers, plan, only)
-    return {"databases": plan.databases, **figures, **report_totals(servers.totals)}
+        results = await _run_parts(servers, plan, only)
+    return {"databases": plan.databases, **results, **report_totals(servers.totals)}
 
 
-async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figures:
-    comparisons, counts, resting = [], {}, asyncio.Event()
+async def _run_parts(servers: Servers, plan: Plan, only: Sequence[str]) -> Figures:
+    comparisons, counts, idle_started = [], {}, asyncio.Event()
 
-    async def rest() -> None:
-        counts["connections"] = await measurements.connections(servers, plan, resting)
+    async def count_idle_connections() -> None:
+        counts["connections"] = await measurements.connections(servers, plan, idle_started)
 
     print(HEADING, flush=True)
     async with asyncio.TaskGroup() as group:
         # The other parts can run during this part's idle minute: idle replicas add no noticeable load, and counting
         # connections does not depend on timing.
         if "connections" in only:
-            group.create_task(rest())
-            await resting.wait()
+            group.create_task(count_idle_connections())
+            await idle_started.wait()
         for name, compare in _COMPARED.items():
             if name in only:
                 comparisons.append(await compare(servers, plan))
@@ -66,4 +66,4 @@ async def _measured(servers: Servers, plan: Plan, only: Sequence[str]) -> Figure
         counts["memory"] = round(servers.memory_mib)
     for name, number in counts.items():
         print(f"{name:22}{number:10}{' MiB' if name == 'memory' else ''}")
-    return {**as_figures(comparisons), **counts}
+    return {**to_results(comparisons), **counts}

@@ -104,8 +104,8 @@ class Servers:
             dsn = await asyncio.to_thread(server.create_database, name)
             # The URL is a placeholder, because neither command sends a request.
             async with await self._installation(release, {SINGLE: dsn}, "http://127.0.0.1/") as installation:
-                for verb in ("migrate", "sync"):
-                    await installation.succeed(verb)
+                for command in ("migrate", "sync"):
+                    await installation.succeed(command)
             self._templates.add((name, server.port))
         return name
 

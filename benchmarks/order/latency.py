@@ -20,14 +20,14 @@ from tests.support.installation import Installation
 from tests.support.waiting import eventually
 
 HOT_SLOTS = 8
-HELD_FOLLOWERS = 500
+BLOCKED_JOBS = 500
 _PROBE_EVERY_S = 0.02
 _INSERT = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT 't', 'bench', %s, '{}' FROM generate_series(1, %s)
 """
 # The job is not due yet, so that the benchmark can lock it before a replica claims it.
-_HELD_HEAD = b"""
+_LOCKED_JOB = b"""
 INSERT INTO outbox.job (topic, destination, entity_key, payload, run_at)
 VALUES ('t', 'bench', 'held', '{}', now() + interval '1 s')
 """
@@ -44,7 +44,7 @@ SELECT (SELECT count(*) FROM outbox.job o
 
 
 @dataclass(frozen=True)
-class Waits:
+class Latencies:
     """For each probe job of a new entity: its latency in ms, and the number of other deliveries during its wait."""
 
     ms: list[float]
@@ -64,36 +64,36 @@ async def _probe(connection: psycopg.Connection, probes: int) -> None:
         connection.execute(_INSERT, (f"fresh-{n}", 1))
         await asyncio.sleep(_PROBE_EVERY_S)
     left = "SELECT count(*) FROM outbox.job WHERE entity_key LIKE 'fresh-%' AND status <> 'done'"
-    await eventually(lambda: fetch_row(connection, left) == (0,), "the jobs of the fresh entities")
+    await eventually(lambda: fetch_row(connection, left) == (0,), "the jobs of the new entities")
 
 
-def _waits(connection: psycopg.Connection) -> Waits:
+def _waits(connection: psycopg.Connection) -> Latencies:
     ms = [each for (each,) in connection.execute(_WAITED)]
     before = [each for (each,) in connection.execute(_BEFORE)]
-    return Waits(ms, before)
+    return Latencies(ms, before)
 
 
-async def beside_a_held_lane(installation: Installation, seconds: float, *, held: bool) -> Waits:
+async def with_locked_lane(installation: Installation, seconds: float, *, held: bool) -> Latencies:
     """Measures new entities' latency. With `held`, another session locks the first job of a long lane meanwhile."""
-    with receiver(0) as url, connect(installation.dsn) as connection, psycopg.connect(installation.dsn) as foreign:
+    with receiver(0) as url, connect(installation.dsn) as connection, psycopg.connect(installation.dsn) as locker:
         truncate_outbox(connection)
         async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": 64}}) as replica:
             if held:
-                connection.execute(_HELD_HEAD)
-                foreign.execute(b"SELECT FROM outbox.job WHERE entity_key = 'held' FOR UPDATE")
-                connection.execute(_INSERT, ("held", HELD_FOLLOWERS))
+                connection.execute(_LOCKED_JOB)
+                locker.execute(b"SELECT FROM outbox.job WHERE entity_key = 'held' FOR UPDATE")
+                connection.execute(_INSERT, ("held", BLOCKED_JOBS))
                 running = fetch_row(
                     connection, "SELECT count(*) FROM outbox.job WHERE entity_key = 'held' AND claims > 0"
                 )
-                assert running == (0,), "the lane went on before it could be held"
+                assert running == (0,), "a job of the lane was claimed before it could be locked"
             await _probe(connection, int(seconds / _PROBE_EVERY_S))
             waits = _waits(connection)
-            foreign.rollback()
+            locker.rollback()
             await wait_until_drained(connection, replica)
     return waits
 
 
-async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: int) -> Waits:
+async def with_hot_lanes(installation: Installation, probes: int, *, lanes: int) -> Latencies:
     """Measures new entities' latency while `lanes` lanes with a constant backlog compete for `HOT_SLOTS` slots."""
     with receiver(5) as url, connect(installation.dsn) as connection:
         truncate_outbox(connection)
@@ -101,8 +101,8 @@ async def beside_hot_lanes(installation: Installation, probes: int, *, lanes: in
             connection.execute(_INSERT, (f"hot-{n}", 30 * probes))
         async with running_replica(installation, {DESTINATION: {"url": url, "max_in_flight": HOT_SLOTS}}):
             # Wait until the initial bursts are blocked, to measure only lanes that always have a next job.
-            aside = "SELECT count(*) <= %s FROM outbox.job WHERE status = 'pending'"
-            await eventually(lambda: fetch_row(connection, aside, lanes)[0], "the bursts to be put aside")
+            bursts_blocked = "SELECT count(*) <= %s FROM outbox.job WHERE status = 'pending'"
+            await eventually(lambda: fetch_row(connection, bursts_blocked, lanes)[0], "the bursts to be blocked")
             await _probe(connection, probes)
             busy = "SELECT count(DISTINCT entity_key) FROM outbox.job WHERE status <> 'done'"
             assert fetch_row(connection, busy) == (lanes,), "a hot lane ran out of jobs"
@@ -116,7 +116,7 @@ DELIVERIES_BOUND = HOT_SLOTS * (MAX_CHAIN_LENGTH + 1) + HOT_SLOTS
 
 
 @dataclass(frozen=True)
-class Hot:
+class HotEntityResult:
     """One entity's throughput, and the request and settle times from the same run, which give its upper bound."""
 
     delay_ms: float
@@ -144,7 +144,7 @@ async def _settle_ms(dsn: str, connection: psycopg.Connection, jobs: int) -> flo
     return statistics.median(took)
 
 
-async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int) -> Hot:
+async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int) -> HotEntityResult:
     """Measures the HTTP request time and the settle time separately, and then delivers `jobs` jobs of one entity."""
     with receiver(delay_ms) as url, connect(installation.dsn) as connection:
         started_s = time.monotonic()
@@ -157,4 +157,4 @@ async def one_hot_entity(installation: Installation, delay_ms: float, jobs: int)
             await wait_until_drained(connection, replica)
         took = "SELECT extract(epoch FROM max(finished_at) - min(finished_at))::float8 FROM outbox.job"
         [took_s] = fetch_row(connection, took)
-    return Hot(delay_ms, (jobs - 1) / took_s, http_ms, settle_ms)
+    return HotEntityResult(delay_ms, (jobs - 1) / took_s, http_ms, settle_ms)

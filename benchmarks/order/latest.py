@@ -40,5 +40,5 @@ async def measure(*, entities: int = 1_000, versions: int = 1_000) -> Figures:
         latest = await drain(installation, entities, versions, latest_only=["price"])
         print(f"with latest_only: {latest}", flush=True)
         every = await drain(installation, entities, versions)
-        print(f"with every version: {every}")
+        print(f"without latest_only: {every}")
     return {"entities": entities, "versions": versions, "latest_only": latest, "every_version": every}

@@ -29,7 +29,7 @@ SELECT sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::bigin
   FROM pg_statio_user_tables
  WHERE relname = 'timer'
 """
-_ALONE = "SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()"
+_IS_ONLY_SESSION = "SELECT count(*) = 1 FROM pg_stat_activity WHERE datname = current_database()"
 _FIRED_AT = "SELECT max(created_at) FROM outbox.job WHERE topic = %s"
 _HAS_DUE = "SELECT min(run_at) <= now() FROM outbox.timer WHERE failed_at IS NULL"
 # All jobs created in one transaction have the same `created_at`, which is the transaction's start time.
@@ -39,7 +39,7 @@ _FIRINGS = b"SELECT DISTINCT created_at FROM outbox.job WHERE topic = 'burst' OR
 async def pages_so_far(dsn: str) -> int:
     """Returns the buffer count of `outbox.timer`, after waiting for other sessions to exit and report theirs."""
     with connect(dsn) as connection:
-        await eventually(lambda: fetch_row(connection, _ALONE)[0], "the end of the other sessions", every_s=0.1)
+        await eventually(lambda: fetch_row(connection, _IS_ONLY_SESSION)[0], "the other sessions to end", every_s=0.1)
         return fetch_row(connection, _PAGES)[0]
 
 
@@ -70,7 +70,7 @@ async def delays_s(connection: psycopg.Connection, in_s: float, samples: int) ->
     return {"median_s": round(statistics.median(found), 3), "worst_s": round(max(found), 3)}
 
 
-async def together(connection: psycopg.Connection, timers: int) -> dict[str, float]:
+async def measure_burst(connection: psycopg.Connection, timers: int) -> dict[str, float]:
     """Measures how fast simultaneously due timers fire while the replica delivers their jobs."""
     fetch_row(connection, _SCHEDULE, "burst", 0, PAYLOAD, timers)
     await eventually(lambda: not fetch_row(connection, _HAS_DUE)[0], within_s=None, every_s=0.5)
@@ -86,17 +86,17 @@ async def together(connection: psycopg.Connection, timers: int) -> dict[str, flo
 
 async def measure(*, future: int = 1_000_000, burst: int = 100_000, samples: int = 10) -> Figures:
     """Runs all timer measurements, and prints the results."""
-    figures: Figures = {"future": future, "burst": burst, "samples": samples}
+    results: Figures = {"future": future, "burst": burst, "samples": samples}
     async with temp_installation() as installation:
         with connect(installation.dsn) as connection:
             connection.execute(_FUTURE, [future])
             connection.execute("VACUUM (ANALYZE) outbox.timer")
         with receiver(0) as url:
-            figures["pages_of_other_work"] = await pages_of_other_work(installation, url)
+            results["pages_of_other_work"] = await pages_of_other_work(installation, url)
             with connect(installation.dsn) as connection:
                 async with running_replica(installation, {DESTINATION: {"url": url}}):
-                    figures["due_at_commit"] = await delays_s(connection, 0, samples)
-                    figures["due_in_6_s"] = await delays_s(connection, 6, samples)
-                    figures["due_together"] = await together(connection, burst)
-    pp(figures)
-    return figures
+                    results["due_at_commit"] = await delays_s(connection, 0, samples)
+                    results["due_in_6_s"] = await delays_s(connection, 6, samples)
+                    results["due_together"] = await measure_burst(connection, burst)
+    pp(results)
+    return results

@@ -9,8 +9,8 @@ from faststream_outbox.annotations import OutboxMessage
 from sqlalchemy import MetaData
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
+from benchmarks.peers.commands import Job, Put, run_command
 from benchmarks.peers.post import post, session, wait_for_sigterm
-from benchmarks.peers.verbs import Job, Put, run_command
 
 METADATA = MetaData()
 TABLE = make_outbox_table(METADATA, table_name="outbox")

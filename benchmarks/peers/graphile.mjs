@@ -1,11 +1,11 @@
 // Benchmark adapter for graphile-worker. It fetches and completes jobs in batches, as its performance guide recommends.
 // The environment variable BENCH_WORKER can contain JSON that overrides the worker options below.
-import { load, obey, post } from "./verbs.mjs";
+import { load, post, runCommand } from "./commands.mjs";
 
 const { Logger, makeWorkerUtils, run } = load("graphile-worker");
 const logger = new Logger(() => () => {});
 
-await obey({
+await runCommand({
   async prepare(dsn) {
     const utils = await makeWorkerUtils({ connectionString: dsn, logger });
     await utils.migrate();

@@ -1,6 +1,6 @@
 // Benchmark adapter for pg-boss: one queue with LISTEN/NOTIFY and batched fetches.
 // BENCH_LANES enables per-key ordering.
-import { load, obey, post } from "./verbs.mjs";
+import { load, post, runCommand } from "./commands.mjs";
 
 const { PgBoss } = load("pg-boss");
 const QUEUE = "bench";
@@ -13,7 +13,7 @@ async function started(options) {
   return boss;
 }
 
-await obey({
+await runCommand({
   async prepare(dsn) {
     const boss = await started({ connectionString: dsn });
     await boss.createQueue(QUEUE, { policy: ORDERED ? "key_strict_fifo" : "standard", notify: true });

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 import asyncpg
 import uvloop
 from pgqueuer import AsyncpgPoolDriver, PgQueuer, Queries
-from pgqueuer.models import Job as Queued
+from pgqueuer.models import Job as PgQueuerJob
 
+from benchmarks.peers.commands import Job, Put, run_command
 from benchmarks.peers.post import post, session, wait_for_sigterm
-from benchmarks.peers.verbs import Job, Put, run_command
 
 
 async def prepare(dsn: str) -> None:
@@ -35,7 +35,7 @@ async def run(dsn: str, url: str, slots: int) -> None:
         queue = PgQueuer(AsyncpgPoolDriver(pool))
 
         @queue.entrypoint("deliver")
-        async def deliver(job: Queued) -> None:
+        async def deliver(job: PgQueuerJob) -> None:
             await post(http, url, f"pgqueuer-{job.id}", job.payload or b"")
 
         working = asyncio.create_task(queue.run(batch_size=slots, max_concurrent_tasks=2 * slots))

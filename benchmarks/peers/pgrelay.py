@@ -17,7 +17,7 @@ from pgrelay.db.migrations import upgrade
 from pgrelay.db.session import create_engine, create_session_factory
 from pgrelay.sdk.client import PgRelayClient
 
-from benchmarks.peers.verbs import Job, Put, run_command
+from benchmarks.peers.commands import Job, Put, run_command
 
 
 def configure(dsn: str, **settings: object) -> None:

@@ -14,9 +14,9 @@ def session() -> aiohttp.ClientSession:
 async def post(session: aiohttp.ClientSession, url: str, key: str, body: bytes) -> None:
     """Sends one delivery. Raises an exception for a 4xx or 5xx response."""
     headers = {"Content-Type": "application/json", "Idempotency-Key": key}
-    async with asyncio.timeout(15), session.post(url, data=body, headers=headers) as answer:
-        await answer.read()
-        answer.raise_for_status()
+    async with asyncio.timeout(15), session.post(url, data=body, headers=headers) as response:
+        await response.read()
+        response.raise_for_status()
 
 
 async def wait_for_sigterm() -> None:

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 
 from procrastinate import App, PsycopgConnector
 
+from benchmarks.peers.commands import Job, Put, run_command
 from benchmarks.peers.post import post, session
-from benchmarks.peers.verbs import Job, Put, run_command
 
 
 def app(dsn: str, slots: int = 1) -> App:

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 
-import { post } from "./verbs.mjs";
+import { post } from "./commands.mjs";
 
 const [url, ...numbers] = process.argv.slice(2);
 const [jobs, slots, bytes] = numbers.map(Number);

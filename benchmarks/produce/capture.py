@@ -24,8 +24,8 @@ from tests.support.scenario import Length
 
 _ROWS = 10_000
 # Single-row updates get more rounds, because their rounds are short and vary more.
-_ROW_ROUNDS_A_ROUND = 20
-_ROWS_A_TURN = 12
+_SINGLE_ROW_ROUND_FACTOR = 20
+_ROWS_PER_ROUND = 12
 _TABLE = b"""
 CREATE ROLE writer LOGIN;
 CREATE ROLE producer LOGIN IN ROLE writer, outbox_producer;
@@ -40,7 +40,7 @@ ANALYZE orders;
 """
 # A minimal trigger that only builds and inserts the payload. Unlike a capture, it runs as the writer, pins no settings,
 # and does not preserve lastval().
-_BY_HAND = b"""
+_MANUAL_TRIGGER = b"""
 CREATE FUNCTION announce() RETURNS trigger LANGUAGE plpgsql AS $$
 DECLARE
     n jsonb := to_jsonb(NEW);
@@ -57,7 +57,7 @@ CREATE TRIGGER announce AFTER UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION ann
 # For each variant, the role that writes and the SQL that installs the trigger.
 _SIDES = {
     "no_trigger": ("writer", b""),
-    "by_hand": ("producer", _BY_HAND),
+    "by_hand": ("producer", _MANUAL_TRIGGER),
     "capture": ("writer", b"SELECT outbox.capture('orders')"),
 }
 _JOBS = b"""
@@ -76,13 +76,13 @@ class _Writer:
 
     def one_row(self) -> float:
         """Updates a few rows, each in its own transaction."""
-        return self._turn("UPDATE orders SET total = total + 1 WHERE id = %s", *islice(self._ids, _ROWS_A_TURN))
+        return self._run_round("UPDATE orders SET total = total + 1 WHERE id = %s", *islice(self._ids, _ROWS_PER_ROUND))
 
     def all_rows(self) -> float:
         """Updates the whole table with one statement."""
-        return self._turn("UPDATE orders SET total = total + %s", 1)
+        return self._run_round("UPDATE orders SET total = total + %s", 1)
 
-    def _turn(self, statement: str, *values: int) -> float:
+    def _run_round(self, statement: str, *values: int) -> float:
         pid = self._connection.info.backend_pid
         before_s = cpu.process_cpu_s(pid)
         rows = sum(self._connection.execute(statement, [value], prepare=True).rowcount for value in values)
@@ -91,11 +91,11 @@ class _Writer:
         return 1e6 * spent_s / rows
 
 
-def _by_turns(writers: Mapping[str, _Writer], turn: Callable[[_Writer], float], rounds: int) -> dict[str, float]:
+def _alternate(writers: Mapping[str, _Writer], run_round: Callable[[_Writer], float], rounds: int) -> dict[str, float]:
     """Returns each variant's median cost over `rounds` rounds, rotating which variant runs first."""
     names = list(writers)
     orders = (names[number % len(names) :] + names[: number % len(names)] for number in range(rounds))
-    spent = [{name: turn(writers[name]) for name in order} for order in orders]
+    spent = [{name: run_round(writers[name]) for name in order} for order in orders]
     return {
         **{f"{name}_us": round(statistics.median(each[name] for each in spent), 1) for name in names},
         "ratio": round(statistics.median(each["capture"] / each["by_hand"] for each in spent), 2),
@@ -126,21 +126,23 @@ def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
             with psycopg.connect(dsn) as connection:
                 connection.execute(trigger)
             writers[side] = _Writer(stack.enter_context(psycopg.connect(dsn, user=role, autocommit=True)))
-        _by_turns(writers, _Writer.one_row, 3)  # warm up the catalog and plan caches
+        _alternate(writers, _Writer.one_row, 3)  # warm up the catalog and plan caches
         found = {
-            "one_row": _by_turns(writers, _Writer.one_row, _ROW_ROUNDS_A_ROUND * rounds),
-            "10000_rows": _by_turns(writers, _Writer.all_rows, rounds),
+            "one_row": _alternate(writers, _Writer.one_row, _SINGLE_ROW_ROUND_FACTOR * rounds),
+            "10000_rows": _alternate(writers, _Writer.all_rows, rounds),
         }
         _check_jobs(postgres, writers["capture"].written)
         return found
 
 
 def measure(
-    *, length: Length, postgres: Annotated[str | None, "a major; else the newest, and if long the oldest too"] = None
+    *,
+    length: Length,
+    postgres: Annotated[str | None, "PostgreSQL major version (default: oldest and newest; short run: newest)"] = None,
 ) -> Figures:
     """Prints the costs for each PostgreSQL major version."""
-    print("an UPDATE, CPU time of the writer's backend in µs for each row:")
-    print(f"{'':26}{'no trigger':>11}{'by hand':>9}{'capture':>9}{'ratio':>7}", flush=True)
+    print("Backend CPU time per updated row, in µs:")
+    print(f"{'':26}{'no trigger':>11}{'manual':>9}{'capture':>9}{'ratio':>7}", flush=True)
     found = {}
     oldest, *_, newest = postgres_versions.PINNED
     for major in [postgres] if postgres else length([newest], [oldest, newest]):

@@ -143,12 +143,14 @@ async def compare_notify(case: Case, *, turns: int, seconds: int = _SECONDS) -> 
         script = sandbox.path / "script.sql"
         script.write_text(f"{_SCRIPTS[case.script]}\n\\sleep {case.pause_ms} ms\n")
         rates: dict[bool, list[float]] = {True: [], False: []}
-        for turn in range(turns):
-            for notify in (True, False) if turn % 2 else (False, True):
+        for round_index in range(turns):
+            for notify in (True, False) if round_index % 2 else (False, True):
                 async with _databases(postgres, case) as dsns, _replicas(sandbox, case, dsns, url, notify=notify):
                     producing = (_produce(postgres, case, dsn, script, seconds) for dsn in dsns.values())
                     rates[notify].append(sum(await asyncio.gather(*producing)))
-    shares = [with_it / without for with_it, without in zip(rates[True], rates[False], strict=True)]
+    shares = [
+        with_notify / without_notify for with_notify, without_notify in zip(rates[True], rates[False], strict=True)
+    ]
     return {
         "case": case.name,
         "commit_ms": case.commit_ms,
@@ -164,11 +166,11 @@ async def measure(
     *,
     length: Length,
     only: Sequence[str] = _PARTS,
-    seconds: Annotated[int, "of each turn"] = _SECONDS,
-    turns: Annotated[int | None, "of each side; 3, or 1"] = None,
+    seconds: Annotated[int, "duration of each round"] = _SECONDS,
+    turns: Annotated[int | None, "rounds with and without NOTIFY (default: 3; short run: 1)"] = None,
 ) -> Figures:
     """Prints a line for each case."""
-    print(f"{'':26}{'commit ms':>10}{'producers':>10}{'default/s':>10}{'no NOTIFY/s':>12}{'share':>7}  of each pair")
+    print(f"{'':26}{'commit ms':>10}{'producers':>10}{'default/s':>10}{'no NOTIFY/s':>12}{'ratio':>7}  per round")
     found = []
     for case in (case for case in CASES if case.part in only):
         found.append(await compare_notify(case, turns=turns or length(1, 3), seconds=seconds))

@@ -35,12 +35,12 @@ from relay.local.sandbox import Sandbox
 from tests.support import external_tools, pooler, postgres_versions
 from tests.support.postgres import Postgres
 
-TURNS = 15
+ROUNDS = 15
 # Single rows get more rounds than batches, because their cost varies more.
-_ROW_TURNS_A_TURN = 4
-_ROWS_A_TURN = 12
+_SINGLE_ROW_ROUND_FACTOR = 4
+_ROWS_PER_ROUND = 12
 _DESTINATIONS = 5_000
-_RELEASED = 32
+_BASELINE_SCHEMA = 32
 # Commits are asynchronous, because a WAL flush would cost both sides the same and hide their difference.
 OPTIONS = {"synchronous_commit": "off", "fsync": "off", "autovacuum": "off", "checkpoint_timeout": "1h"}
 _ROLE = b"CREATE ROLE producer LOGIN IN ROLE outbox_producer"
@@ -56,7 +56,7 @@ SELECT 'other-' || n, ARRAY['other' || n || '.created', 'group' || n || '.*'] FR
 _KEYS = (f"order-{number}" for number in count())
 
 #: Inserts one round's rows, and returns the backend's CPU time per row in µs.
-Turn = Callable[[], float]
+RunRound = Callable[[], float]
 
 
 @dataclass(frozen=True)
@@ -111,13 +111,13 @@ class _Session:
     def textbook(self) -> float:
         """Inserts rows into the textbook queue's table, one per transaction."""
         before_s = cpu.process_cpu_s(self._pid)
-        for _ in range(_ROWS_A_TURN):
+        for _ in range(_ROWS_PER_ROUND):
             self._execute("INSERT INTO textbook.job (payload) VALUES ($1)", [PAYLOAD])
-        return self._us_since(before_s) / _ROWS_A_TURN
+        return self._us_since(before_s) / _ROWS_PER_ROUND
 
-    def singly(self, route: Route) -> float:
+    def single_row(self, route: Route) -> float:
         """Inserts jobs, one per transaction."""
-        statement, rows = route.insert(1), route.rows(_ROWS_A_TURN)
+        statement, rows = route.insert(1), route.rows(_ROWS_PER_ROUND)
         before_s = cpu.process_cpu_s(self._pid)
         for row in rows:
             self._execute(statement, row)
@@ -166,7 +166,7 @@ class _LibpqSession(_Session):
 def _databases(postgres: Postgres) -> None:
     """Creates `released` at schema 32, `few` at the current schema, and `many`, a copy with 5,000 destinations."""
     released = postgres.create_database("released")
-    asyncio.run(migrate(released, load_migrations()[:_RELEASED]))
+    asyncio.run(migrate(released, load_migrations()[:_BASELINE_SCHEMA]))
     with psycopg.connect(released, autocommit=True) as connection:
         for statement in (_ROLE, textbook.TABLE, _GRANTS, _SUBSCRIBERS):
             connection.execute(statement)
@@ -202,13 +202,13 @@ def one_core() -> Iterator[None]:
         os.sched_setaffinity(0, cores)
 
 
-def compare_alternating(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict[str, Cost]:
+def compare_alternating(pairs: Mapping[str, Sequence[RunRound]], turns: int) -> dict[str, Cost]:
     """Compares the two sides of each pair, alternating which runs first. An extra first round warms the caches."""
     found: dict[str, list[tuple[float, float]]] = {name: [] for name in pairs}
-    for turn in range(1 + turns):
+    for round_index in range(1 + turns):
         for name, (ours, other) in pairs.items():
-            spent = {side: side() for side in ((ours, other) if turn % 2 else (other, ours))}
-            if turn:
+            spent = {side: side() for side in ((ours, other) if round_index % 2 else (other, ours))}
+            if round_index:
                 found[name].append((spent[ours], spent[other]))
     return {
         name: Cost(*map(statistics.median, zip(*spent, strict=True)), statistics.median(a / b for a, b in spent))
@@ -216,7 +216,7 @@ def compare_alternating(pairs: Mapping[str, Sequence[Turn]], turns: int) -> dict
     }
 
 
-def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost], dict[str, Cost]]:
+def costs(turns: int = ROUNDS, major: str = "embedded") -> tuple[dict[str, Cost], dict[str, Cost]]:
     """Compares single rows with the textbook queue, and batches with schema 32, on a new server."""
     binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
@@ -227,13 +227,13 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
             return stack.enter_context(psycopg.connect(dsn, user="producer", autocommit=True))
 
         released, few, many = (_Session(connect(postgres.dsn(name))) for name in ("released", "few", "many"))
-        sessions = {"": few, f"_{_DESTINATIONS}": many, f"_schema_{_RELEASED}": released}
+        sessions = {"": few, f"_{_DESTINATIONS}": many, f"_schema_{_BASELINE_SCHEMA}": released}
         sessions["_libpq"] = _LibpqSession(connect(postgres.dsn("few")))
         if external_tools.find("pgbouncer"):
             pooled = stack.enter_context(pooler.pgbouncer(sandbox, postgres.dsn("few"), ["producer"]))
             sessions["_pgbouncer"] = _Session(connect(pooled), prepares=False)
         rows = {
-            name + suffix: (partial(each.singly, route), each.textbook)
+            name + suffix: (partial(each.single_row, route), each.textbook)
             for suffix, each in sessions.items()
             for name, route in _ROUTES.items()
         }
@@ -242,25 +242,25 @@ def costs(turns: int = TURNS, major: str = "embedded") -> tuple[dict[str, Cost],
             for insert in (_Session.multi_row, _Session.copy)
             for name, route in _ROUTES.items()
         }
-        found = compare_alternating(rows, _ROW_TURNS_A_TURN * turns), compare_alternating(batches, turns)
+        found = compare_alternating(rows, _SINGLE_ROW_ROUND_FACTOR * turns), compare_alternating(batches, turns)
         _check_routes(postgres)
         return found
 
 
 def _table(title: str, other: str, found: Mapping[str, Cost]) -> dict[str, float]:
     """Prints a table of the costs, and returns the ratios."""
-    print(f"\n{title}, CPU time of the backend for each row:\n{'':32}{'µs':>6}{other + ' µs':>14}{'ratio':>7}")
+    print(f"\nBackend CPU time per row, with {title}:\n{'':32}{'µs':>6}{other + ' µs':>14}{'ratio':>7}")
     for name, cost in found.items():
         print(f"{name:32}{cost.us:6.0f}{cost.other_us:14.0f}{cost.ratio:7.2f}", flush=True)
     return {name: round(cost.ratio, 2) for name, cost in found.items()}
 
 
-def measure(*, turns: int = TURNS, postgres: MajorOption = "embedded") -> Figures:
+def measure(*, turns: int = ROUNDS, postgres: MajorOption = "embedded") -> Figures:
     """Prints the tables."""
     if turns < 1:
         sys.exit("--turns must be at least 1")
     rows, batches = costs(turns, postgres)
     return {
-        "insert_vs_textbook": _table("a commit for each row", "textbook", rows),
+        "insert_vs_textbook": _table("one commit per row", "textbook", rows),
         "batch_vs_schema_32": _table("many rows in one statement", "schema 32", batches),
     }

@@ -29,14 +29,14 @@ from tests.support.postgres import Postgres
 PRODUCERS = 8
 NOTIFYING_PRODUCERS = 16
 RATES_PER_S = (50, 200, 1_000)
-_TURNS = 3
-_SETTLING_S = 1.0
+_ROUNDS = 3
+_RAMP_UP_S = 1.0
 _SAMPLE_S = 0.05
 # psycopg prepares a statement after five executions, and PostgreSQL caches a generic plan after five more.
 _WARM_UP_ROWS = 12
 _PLAIN = b"INSERT INTO outbox.job (topic, entity_key, payload, destination) VALUES ('t', %s, '{}', 'bench')"
 _ORDERED = b"SELECT outbox.enqueue_ordered('t', %s, '{}', 'bench')"
-_RAISED = "SELECT coalesce(pg_sequence_last_value('outbox.idle'), 0) > 0"
+_IDLE_FLAG_IS_SET = "SELECT coalesce(pg_sequence_last_value('outbox.idle'), 0) > 0"
 
 
 @dataclass(frozen=True)
@@ -64,22 +64,22 @@ class Commits(NamedTuple):
 
 def _produce_us(dsn: str, statement: bytes, producers: int, rows: int, *, same: bool, durable: bool) -> float:
     """Returns the wall-clock µs per row over all concurrent producers."""
-    line = threading.Barrier(producers + 1)
+    barrier = threading.Barrier(producers + 1)
 
     def produce(n: int) -> None:
         with psycopg.connect(dsn, autocommit=True, prepare_threshold=1) as connection:
             connection.execute(b"SET synchronous_commit = on" if durable else b"SET synchronous_commit = off")
-            line.wait()
+            barrier.wait()
             for k in range(rows):
                 connection.execute(statement, ("e" if same else f"e-{n}-{k}",))
-            line.wait()
+            barrier.wait()
 
     threads = [threading.Thread(target=produce, args=(n,)) for n in range(producers)]
     for thread in threads:
         thread.start()
-    line.wait()
+    barrier.wait()
     started_s = time.monotonic()
-    line.wait()
+    barrier.wait()
     took_s = time.monotonic() - started_s
     for thread in threads:
         thread.join()
@@ -93,20 +93,20 @@ def strict_order(dsn: str, rows: int) -> list[Enqueue]:
         for producers, durable, same in product((1, PRODUCERS), (False, True), (False, True)):
             truncate_outbox(connection)
             # Alternate the two statements, so that background load affects both equally.
-            turns = [
+            rounds = [
                 [
                     _produce_us(dsn, statement, producers, rows // producers, same=same, durable=durable)
                     for statement in (_PLAIN, _ORDERED)
                 ]
-                for _ in range(_TURNS)
+                for _ in range(_ROUNDS)
             ]
-            plain_us, ordered_us = (statistics.median(each) for each in zip(*turns, strict=True))
+            plain_us, ordered_us = (statistics.median(each) for each in zip(*rounds, strict=True))
             found.append(Enqueue(producers, "same" if same else "different", durable, plain_us, ordered_us))
     return found
 
 
-def _paced(
-    connections: Sequence[psycopg.Connection], per_s: int, seconds: float, meanwhile: Callable[[], object]
+def _commit_at_rate(
+    connections: Sequence[psycopg.Connection], per_s: int, seconds: float, sample: Callable[[], object]
 ) -> list[float]:
     """Commits rows at random times, at a combined rate of `per_s`. Returns each commit's latency in ms."""
     ends_s = time.monotonic() + seconds
@@ -123,11 +123,11 @@ def _paced(
     with ThreadPoolExecutor(len(connections)) as threads:
         producing = [threads.submit(produce, connection) for connection in connections]
         while wait(producing, timeout=_SAMPLE_S).not_done:
-            meanwhile()
+            sample()
         return [ms for each in producing for ms in each.result()]
 
 
-async def _turn(
+async def _run_round(
     replica: Replica, watcher: psycopg.Connection, connections: Sequence[psycopg.Connection], per_s: int, seconds: float
 ) -> Commits:
     """Measures one round after the idle flag has adapted to the rate, and then waits until all jobs are delivered."""
@@ -135,10 +135,12 @@ async def _turn(
     def backends_s() -> float:
         return sum(cpu.process_cpu_s(connection.info.backend_pid) for connection in connections)
 
-    _paced(connections, per_s, _SETTLING_S, lambda: None)
+    _commit_at_rate(connections, per_s, _RAMP_UP_S, lambda: None)
     raised: list[bool] = []
     before_s = backends_s()
-    took_ms = _paced(connections, per_s, seconds, lambda: raised.append(fetch_row(watcher, _RAISED)[0]))
+    took_ms = _commit_at_rate(
+        connections, per_s, seconds, lambda: raised.append(fetch_row(watcher, _IDLE_FLAG_IS_SET)[0])
+    )
     cpu_ms = 1000 * (backends_s() - before_s) / len(took_ms)
     await wait_until_drained(watcher, replica)
     return Commits(len(took_ms) / seconds, statistics.mean(raised), cpu_ms, statistics.median(took_ms))
@@ -161,27 +163,27 @@ async def notify(seconds: float = 2.0, turns: int = 5) -> dict[int, dict[bool, l
                 for connection in connections * _WARM_UP_ROWS:
                     connection.execute(INSERT_BY_TOPIC, (PAYLOAD, None))
                 sides[is_on] = replica, watcher, connections
-            for per_s, turn in product(RATES_PER_S, range(turns)):
-                for is_on in (True, False) if turn % 2 else (False, True):
-                    found[per_s][is_on].append(await _turn(*sides[is_on], per_s, seconds))
+            for per_s, round_index in product(RATES_PER_S, range(turns)):
+                for is_on in (True, False) if round_index % 2 else (False, True):
+                    found[per_s][is_on].append(await _run_round(*sides[is_on], per_s, seconds))
     return found
 
 
 def print_table(found: Mapping[int, Mapping[bool, Sequence[Commits]]]) -> None:
     """Prints the medians of the rounds, and the median and range of the NOTIFY overhead in paired rounds."""
-    print(f"\n{NOTIFYING_PRODUCERS} producers beside a replica, a row by topic in each commit:")
-    print(f"{'offered/s':>10}{'notify':>8}{'commits/s':>11}{'flag raised':>13}{'CPU ms':>8}{'p50 ms':>8}")
+    print(f"\nCost of NOTIFY for {NOTIFYING_PRODUCERS} producers that commit one job at a time:")
+    print(f"{'offered/s':>10}{'notify':>8}{'commits/s':>11}{'idle flag on':>13}{'CPU ms':>8}{'p50 ms':>8}")
     for per_s, sides in found.items():
-        for is_on, turns in sides.items():
-            each = Commits(*map(statistics.median, zip(*turns, strict=True)))
+        for is_on, rounds in sides.items():
+            each = Commits(*map(statistics.median, zip(*rounds, strict=True)))
             print(f"{per_s:10}{'on' if is_on else 'off':>8}{each.per_s:11.0f}{each.raised:13.0%}", end="")
             print(f"{each.cpu_ms:8.3f}{each.p50_ms:8.2f}")
         for name in ("cpu_ms", "p50_ms"):
             added = [getattr(on, name) - getattr(off, name) for on, off in zip(sides[True], sides[False], strict=True)]
-            print(f"{'':12}adds {statistics.median(added):.3f} to {name} ({min(added):.3f} to {max(added):.3f})")
+            print(f"{'':12}NOTIFY adds {statistics.median(added):.3f} to {name} ({min(added):.3f} to {max(added):.3f})")
 
 
-async def measure(*, seconds: Annotated[float, "of each turn"] = 2.0, turns: int = 5) -> Figures:
+async def measure(*, seconds: Annotated[float, "duration of each round"] = 2.0, turns: int = 5) -> Figures:
     """Measures and prints the cost of NOTIFY."""
     found = await notify(seconds, turns)
     print_table(found)

@@ -29,7 +29,7 @@ ALTER TABLE {name} OWNER TO shop;
 ANALYZE {name};
 SELECT outbox.capture('{name}')
 """
-_LOOK = """
+_PROGRESS = """
 SELECT coalesce((SELECT sent FROM outbox.snapshot WHERE topic = %s), 0),
        (SELECT count(*) FROM outbox.job WHERE status = 'pending'),
        ARRAY(SELECT pid FROM pg_stat_activity WHERE application_name = 'relay capture')
@@ -61,16 +61,16 @@ async def send(
     """Runs `relay capture snapshot` to completion, or kills it once `kill_at` rows have been sent."""
     command = await installation.spawn("snapshot", ("capture", "snapshot", table, "--user", "shop"))
 
-    def is_over() -> bool:
+    def is_done() -> bool:
         if not command.is_alive:
             return True
-        sent, waiting, sessions = fetch_row(connection, _LOOK, table)
+        sent, waiting, sessions = fetch_row(connection, _PROGRESS, table)
         peaks.command = max(peaks.command, _kib(command.process.pid, "VmHWM"))
         peaks.session = max(peaks.session, 0, *(_kib(pid, "RssAnon") for pid in sessions))
         peaks.backlog = max(peaks.backlog, waiting)
         return kill_at is not None and sent >= kill_at
 
-    await eventually(is_over, within_s=None, every_s=0.05)
+    await eventually(is_done, within_s=None, every_s=0.05)
     if command.is_alive:
         await command.kill()
     else:
@@ -100,7 +100,7 @@ async def measure(*, rows: int = 1_000_000) -> Figures:
                 jobs, keys = fetch_row(connection, _JOBS)
                 await eventually(lambda: fetch_arrivals(url)[1] >= jobs + _FEW, within_s=None, every_s=0.2)
                 took_s = time.monotonic() - began_s
-    figures = {
+    results = {
         "rows": rows,
         "kills": len(_KILLS),
         "missing": rows - keys,
@@ -112,5 +112,5 @@ async def measure(*, rows: int = 1_000_000) -> Figures:
         "session_mib": round(many.session / 1024, 1),
         "session_mib_for_1000_rows": round(few.session / 1024, 1),
     }
-    pp(figures)
-    return {**figures, "faults": [] if jobs == keys == rows else [f"{rows} rows became {jobs} jobs of {keys} entities"]}
+    pp(results)
+    return {**results, "faults": [] if jobs == keys == rows else [f"{rows} rows became {jobs} jobs of {keys} entities"]}

@@ -38,7 +38,9 @@ async def _waits_ms(arrivals: Arrivals, connection: psycopg.AsyncConnection, sec
         job = await value(connection, _INSERT, OTHERS[n % len(OTHERS)])
         committed_s[job] = time.monotonic()
         await asyncio.sleep(_EVERY_S)
-    await eventually(lambda: committed_s.keys() <= arrivals.at_s.keys(), "the jobs of the others", every_s=_EVERY_S)
+    await eventually(
+        lambda: committed_s.keys() <= arrivals.at_s.keys(), "the healthy destinations' jobs", every_s=_EVERY_S
+    )
     # Skip each destination's first job, which has to open a connection.
     counted = list(committed_s.items())[len(OTHERS) :]
     return [1000 * (arrivals.at_s[job] - at_s) for job, at_s in counted]
@@ -68,7 +70,7 @@ async def _run(installation: Installation, seconds: float, *, hang: bool) -> flo
 
 
 async def measure(
-    *, pairs: int = 5, seconds: Annotated[float, "of one run; below the deadline of 15 s"] = 8.0
+    *, pairs: int = 5, seconds: Annotated[float, "duration of each run, which must be below the 15 s deadline"] = 8.0
 ) -> Figures:
     """Prints each pair's median latencies in ms, alternating which of the two runs goes first."""
     medians: dict[bool, list[float]] = {True: [], False: []}
@@ -77,10 +79,10 @@ async def measure(
             for hang in (True, False) if number % 2 else (False, True):
                 medians[hang].append(await _run(installation, seconds, hang=hang))
     ratio = statistics.median(hanging / usual for hanging, usual in zip(medians[True], medians[False], strict=True))
-    figures = {
+    results = {
         "others_latency_beside_a_hanging_destination": round(ratio, 3),
         "hanging_ms": [round(each, 2) for each in medians[True]],
         "usual_ms": [round(each, 2) for each in medians[False]],
     }
-    pp(figures)
-    return figures
+    pp(results)
+    return results

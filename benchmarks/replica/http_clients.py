@@ -15,7 +15,7 @@ from benchmarks.kit.installations import running_replica, temp_installation, wai
 from benchmarks.kit.jobs import DESTINATION, connect, truncate_outbox
 from tests.support.installation import Installation
 
-WAYS: dict[str, dict[str, object]] = {
+CLIENTS: dict[str, dict[str, object]] = {
     "own client": {},
     "httpx": {"httpx": {}},
     "httpx, Basic": {"httpx": {"auth": "httpx:BasicAuth", "arguments": {"username": "shop", "password": "bench"}}},
@@ -28,13 +28,13 @@ SELECT 'bench', 'bench', to_json(repeat('x', 498)) FROM generate_series(1, %s)
 """
 
 
-async def measured(
-    installation: Installation, connection: psycopg.Connection, url: str, way: str, jobs: int
+async def measure_client(
+    installation: Installation, connection: psycopg.Connection, url: str, client: str, jobs: int
 ) -> tuple[float, float]:
     """Returns the replica's CPU time per job in ms, and the throughput in jobs per second."""
     truncate_outbox(connection)
     async with running_replica(
-        installation, {DESTINATION: {"url": url, **WAYS[way]}}, log={"level": "warning"}
+        installation, {DESTINATION: {"url": url, **CLIENTS[client]}}, log={"level": "warning"}
     ) as replica:
         connection.execute(_INSERT, [WARM_UP])
         await wait_until_drained(connection, replica)
@@ -46,16 +46,16 @@ async def measured(
 
 async def measure(*, rounds: int = 5, jobs: int = 3_000) -> Figures:
     """Prints the median CPU time and throughput of each client."""
-    found: dict[str, list[tuple[float, float]]] = {way: [] for way in WAYS}
+    found: dict[str, list[tuple[float, float]]] = {client: [] for client in CLIENTS}
     async with temp_installation() as installation:
         with receiver(0) as url, connect(installation.dsn) as connection:
             for _ in range(rounds):
-                for way, figures in found.items():
-                    figures.append(await measured(installation, connection, url, way, jobs))
+                for client, results in found.items():
+                    results.append(await measure_client(installation, connection, url, client, jobs))
     medians = {}
-    print(f"{'way':14}{'CPU ms for a job':>18}{'jobs a second':>15}")
-    for way, figures in found.items():
-        cpu_ms, per_s = map(statistics.median, zip(*figures, strict=True))
-        print(f"{way:14}{cpu_ms:18.2f}{per_s:15.0f}")
-        medians[way] = {"cpu_ms": cpu_ms, "per_s": per_s}
+    print(f"{'Client':14}{'CPU ms per job':>18}{'jobs/s':>15}")
+    for client, results in found.items():
+        cpu_ms, per_s = map(statistics.median, zip(*results, strict=True))
+        print(f"{client:14}{cpu_ms:18.2f}{per_s:15.0f}")
+        medians[client] = {"cpu_ms": cpu_ms, "per_s": per_s}
     return medians

@@ -30,7 +30,7 @@ KINDS = {
     "google": GoogleIdentity("https://shop.example"),
     "aws": AwsIdentity("lambda"),
 }
-IN_FLIGHT, TURNS = 32, 5
+IN_FLIGHT, ROUNDS = 32, 5
 
 
 async def _us_per_request(sender: Sender, destination: Destination, requests: int, body_bytes: int) -> float:
@@ -38,8 +38,8 @@ async def _us_per_request(sender: Sender, destination: Destination, requests: in
 
     async def work() -> None:
         for _ in numbers:
-            answer = await sender.send(destination, build_headers(job, destination, int(time.time())), job.body)
-            assert isinstance(answer, Response), answer
+            response = await sender.send(destination, build_headers(job, destination, int(time.time())), job.body)
+            assert isinstance(response, Response), response
 
     before_s = time.thread_time()  # excludes the threads of the fake token servers
     await asyncio.gather(*(work() for _ in range(IN_FLIGHT)))
@@ -52,16 +52,18 @@ async def _by_kind(url: str, requests: int, body_bytes: int) -> dict[str, float]
         for name, auth in KINDS.items()
     ]
     async with Sender() as sender:
-        turns = [
+        rounds = [
             {each.name: await _us_per_request(sender, each, requests, body_bytes) for each in kinds}
-            for _ in range(1 + TURNS)
+            for _ in range(1 + ROUNDS)
         ]
     # Skip the first round, which fetches the credentials.
-    return {name: round(statistics.median(turn[name] for turn in turns[1:]), 1) for name in KINDS}
+    return {name: round(statistics.median(costs[name] for costs in rounds[1:]), 1) for name in KINDS}
 
 
 def measure(
-    *, requests: Annotated[int, "in each turn"] = 5_000, body_bytes: Annotated[int, "of each request"] = 500
+    *,
+    requests: Annotated[int, "requests per round"] = 5_000,
+    body_bytes: Annotated[int, "size of each request body"] = 500,
 ) -> Figures:
     """Prints the CPU time per request in µs for each kind of authentication."""
     if not has_only_loopback():
@@ -71,10 +73,10 @@ def measure(
         aws.fixed = "t" * 800  # about as long as a real session token
         for name in cloud_and_proxy_variables():
             del os.environ[name]
-        nowhere = dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), f"{folder}/none")
-        os.environ |= aws.environment | google.environment | nowhere | {"AWS_EC2_METADATA_DISABLED": "true"}
+        missing_files = dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"), f"{folder}/none")
+        os.environ |= aws.environment | google.environment | missing_files | {"AWS_EC2_METADATA_DISABLED": "true"}
         found = uvloop.run(_by_kind(url, requests, body_bytes))
-    print(f"auth{'µs a request':>18}{'more':>8}")
+    print(f"Auth{'µs per request':>18}{'added':>8}")
     for name, us in found.items():
         print(f"{name:8}{us:14.0f}{us - found['none']:+8.0f}")
     return {"request_cpu_us": found}

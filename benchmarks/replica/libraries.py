@@ -25,7 +25,7 @@ from relay.database.connection.pool import Database
 from relay.local.sandbox import Sandbox
 from relay.web.server import serve, serve_portal
 
-TURNS, ROUND_TRIPS = 9, 200
+ROUNDS, ROUND_TRIPS = 9, 200
 CLIENTS, LIMIT = 300, 100
 OUTAGE_S = 30
 SELECT = b"SELECT n AS id, %(topic)s::text AS topic FROM generate_series(1, %(rows)s::int) AS n"
@@ -53,15 +53,15 @@ async def round_trips(dsn: str) -> dict[str, dict[str, float]]:
         await connect(dsn, autocommit=True, prepare_threshold=0, row_factory=namedtuple_row) as theirs,
     ):
 
-        async def by_cursors(statements: Statements) -> object:
+        async def with_cursors(statements: Statements) -> object:
             async with theirs.pipeline() if len(statements) > 1 else contextlib.nullcontext():
                 cursors = [await theirs.execute(*each, binary=True) for each in statements]
             return [await each.fetchall() for each in cursors if each.rownumber is not None]
 
-        sides = {"Exchange": PipelineExecutor(ours, prepare=True).run, "cursors": by_cursors}
+        sides = {"Exchange": PipelineExecutor(ours, prepare=True).run, "cursors": with_cursors}
         for name, statements in WORK.items():
-            turns = [[await cpu_us(run, statements) for run in sides.values()] for _ in range(TURNS)]
-            found[name] = dict(zip(sides, map(statistics.median, zip(*turns, strict=True)), strict=True))
+            rounds = [[await cpu_us(run, statements) for run in sides.values()] for _ in range(ROUNDS)]
+            found[name] = dict(zip(sides, map(statistics.median, zip(*rounds, strict=True)), strict=True))
             print(f"{name}:", ", ".join(f"{side} {us:.0f} µs" for side, us in found[name].items()))
     return found
 
@@ -77,7 +77,7 @@ async def silent_clients() -> dict[str, int]:
             clients = [await asyncio.open_connection("127.0.0.1", port) for _ in range(CLIENTS)]
             await asyncio.sleep(2)
             kept = found[name] = sum(not (reader.at_eof() or reader.exception()) for reader, _ in clients)
-            print(f"{name} keeps {kept} of {CLIENTS} silent clients")
+            print(f"{name} keeps {kept} of {CLIENTS} idle connections open")
             for _, writer in clients:
                 writer.close()
     return found
@@ -93,7 +93,7 @@ async def outage() -> int:
             while True:
                 with contextlib.suppress(*UNAVAILABLE_ERRORS):
                     await pool.transact(("now", {}))
-    print(f"psycopg_pool warns {len(warnings)} times in an outage of {OUTAGE_S} s")
+    print(f"psycopg_pool logs {len(warnings)} warnings during a {OUTAGE_S} s outage")
     return len(warnings)
 
 

@@ -27,12 +27,12 @@ _INSERT = (
 
 
 @dataclass(frozen=True)
-class Loaded:
-    """Sorted commit-to-receiver latencies in ms, at the fraction `share` of the maximum throughput `most_per_s`."""
+class LoadResult:
+    """Sorted commit-to-receiver latencies in ms, at the fraction `share` of the maximum throughput `max_per_s`."""
 
-    way: str
+    mode: str
     share: float
-    most_per_s: float
+    max_per_s: float
     ms: list[float]
 
     def percentile(self, share: float) -> float:
@@ -40,7 +40,7 @@ class Loaded:
         return self.ms[min(len(self.ms) - 1, int(share / 100 * len(self.ms)))]
 
 
-async def _most_per_s(arrivals: Arrivals, connection: psycopg.AsyncConnection, jobs: int) -> float:
+async def _max_per_s(arrivals: Arrivals, connection: psycopg.AsyncConnection, jobs: int) -> float:
     arrivals.at_s.clear()
     await connection.execute(_INSERT, (jobs,))
     await eventually(lambda: len(arrivals.at_s) >= jobs, within_s=None, every_s=_TICK_S)
@@ -48,7 +48,7 @@ async def _most_per_s(arrivals: Arrivals, connection: psycopg.AsyncConnection, j
     return jobs / (at_s[-1] - at_s[0])
 
 
-async def _ms(
+async def _latencies_ms(
     arrivals: Arrivals, connection: psycopg.AsyncConnection, rate_per_s: float, seconds: float
 ) -> list[float]:
     """Commits a few jobs every 10 ms to imitate several producers, and returns the sorted latencies in ms."""
@@ -65,24 +65,24 @@ async def _ms(
     return sorted(max(0.0, 1000 * (arrivals.at_s[job] - at_s)) for job, at_s in committed_s.items())
 
 
-async def _loaded(stage: SideRunner, way: str, seconds: float) -> list[Loaded]:
+async def _measure_mode(runner: SideRunner, mode: str, seconds: float) -> list[LoadResult]:
     async with (
         Arrivals() as arrivals,
-        in_thread(stage.running(arrivals.url("/"))),
-        await psycopg.AsyncConnection.connect(stage.dsn, autocommit=True) as connection,
+        in_thread(runner.running(arrivals.url("/"))),
+        await psycopg.AsyncConnection.connect(runner.dsn, autocommit=True) as connection,
     ):
-        most_per_s = await _most_per_s(arrivals, connection, 5_000)
+        max_per_s = await _max_per_s(arrivals, connection, 5_000)
         return [
-            Loaded(way, share, most_per_s, await _ms(arrivals, connection, share * most_per_s, seconds))
+            LoadResult(mode, share, max_per_s, await _latencies_ms(arrivals, connection, share * max_per_s, seconds))
             for share in SHARES
         ]
 
 
 @contextlib.contextmanager
-def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner]]:
+def _modes(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner]]:
     """Yields a runner for each way of detecting new jobs. With PgBouncer, LISTEN bypasses the pooler or is off."""
 
-    def stage(settings: dict[str, object]) -> SideRunner:
+    def runner(settings: dict[str, object]) -> SideRunner:
         side: Side = replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)})
         return SideRunner(sandbox, postgres, side)
 
@@ -93,14 +93,14 @@ def _ways(sandbox: Sandbox, postgres: Postgres) -> Iterator[dict[str, SideRunner
         database = {"dsn": polled_dsn, "prepared_statements": False}
         polling.environment["BENCH_SETTINGS"] = json.dumps({"database": database, "replica": {"notify": False}})
         yield {
-            "NOTIFY": stage({}),
-            "polling": stage({"replica": {"notify": False}}),
-            "PgBouncer, LISTEN past it": pooled,
+            "NOTIFY": runner({}),
+            "polling": runner({"replica": {"notify": False}}),
+            "PgBouncer, direct LISTEN": pooled,
             "PgBouncer, polling": polling,
         }
 
 
-def measure_under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> list[Loaded]:
+def measure_under_load(sandbox: Sandbox, postgres: Postgres, seconds: float) -> list[LoadResult]:
     """Measures each way of detecting jobs at each fraction in `SHARES` of its own maximum throughput."""
-    with _ways(sandbox, postgres) as ways:
-        return [each for way, stage in ways.items() for each in asyncio.run(_loaded(stage, way, seconds))]
+    with _modes(sandbox, postgres) as modes:
+        return [each for mode, runner in modes.items() for each in asyncio.run(_measure_mode(runner, mode, seconds))]

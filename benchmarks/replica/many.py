@@ -28,13 +28,13 @@ from tests.support.postgres import Postgres
 from tests.support.waiting import eventually
 
 DESTINATIONS = (1, 20, 1_000, 5_000)
-FEW, MOST = 10, 5_000
+FEW, MANY = 10, 5_000
 _SCRAPES = 5
 PROBES = 21
-_POLLS_QUICKLY_S = 3.0  # the replica polls quickly for this long before it goes idle
+_FAST_POLL_S = 3.0  # the replica polls quickly for this long before it goes idle
 # A replica counts as idle when it uses less than this fraction of a core. After a minute, it is measured regardless.
-_AT_REST_SHARE, _AT_REST_WITHIN_S = 0.05, 60
-_LOOKS = """
+_IDLE_CORE_FRACTION, _IDLE_WITHIN_S = 0.05, 60
+_POLL_STATS = """
 SELECT coalesce(sum(s.calls), 0)::bigint, coalesce(sum(s.shared_blks_hit + s.shared_blks_read), 0)::bigint
   FROM pg_stat_statements s
  WHERE s.dbid = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database())
@@ -45,10 +45,10 @@ _INSERT = b"INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'b
 
 
 @dataclass(frozen=True)
-class Many:
+class IdleCost:
     """The costs for one number of destinations.
 
-    The `_per_s` fields cover one idle second: claim and poll statements ("looks"), their buffers, and CPU time.
+    The `_per_s` fields cover one idle second: claims and polls (`looks_per_s`), their buffers, and CPU time.
     `pages_a_job` is the buffer count for one job, and `scrape_ms` is the CPU time of one scrape.
     """
 
@@ -61,12 +61,14 @@ class Many:
     scrape_ms: float
 
 
-def _looks(connection: psycopg.Connection) -> tuple[int, int]:
-    calls, pages = fetch_row(connection, _LOOKS)
+def _poll_stats(connection: psycopg.Connection) -> tuple[int, int]:
+    calls, pages = fetch_row(connection, _POLL_STATS)
     return calls, pages
 
 
-async def _many(postgres: Postgres, installation: Installation, destinations: int, seconds: float, probes: int) -> Many:
+async def _measure_idle(
+    postgres: Postgres, installation: Installation, destinations: int, seconds: float, probes: int
+) -> IdleCost:
     assert postgres.pid is not None
     with receiver(0) as url, connect(installation.dsn) as connection:
         truncate_outbox(connection)
@@ -74,12 +76,12 @@ async def _many(postgres: Postgres, installation: Installation, destinations: in
         port = free_port()
         async with running_replica(installation, named, web={"port": port}) as replica:
             await eventually(lambda: _is_ready(port), "/readyz", within_s=None, every_s=0.05)
-            await _at_rest(postgres, replica)
-            calls, pages = _looks(connection)
+            await _wait_until_idle(postgres, replica)
+            calls, pages = _poll_stats(connection)
             meter = cpu.Meter(postgres, [replica.process])
             await asyncio.sleep(seconds)
             spent = meter.spent()
-            now_calls, now_pages = _looks(connection)
+            now_calls, now_pages = _poll_stats(connection)
             scraping = cpu.Meter(postgres, [replica.process])
             for _ in range(_SCRAPES):
                 _get(port, "/metrics")
@@ -88,9 +90,9 @@ async def _many(postgres: Postgres, installation: Installation, destinations: in
         if probes:
             # Use a long poll interval, so that a poll of all destinations rarely coincides with a measured job.
             async with running_replica(installation, named, replica={"poll_s": 60}) as replica:
-                await _quiet(connection)
-                pages_a_job = statistics.median([await _pages_a_job(connection, replica) for _ in range(probes)])
-    return Many(
+                await _wait_until_quiet(connection)
+                pages_a_job = statistics.median([await _pages_per_job(connection, replica) for _ in range(probes)])
+    return IdleCost(
         destinations,
         (now_calls - calls) / seconds,
         (now_pages - pages) / seconds,
@@ -102,8 +104,8 @@ async def _many(postgres: Postgres, installation: Installation, destinations: in
 
 
 def _get(port: int, path: str) -> None:
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=60) as answer:
-        answer.read()
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}{path}", timeout=60) as response:
+        response.read()
 
 
 def _is_ready(port: int) -> bool:
@@ -114,36 +116,36 @@ def _is_ready(port: int) -> bool:
     return False
 
 
-async def _at_rest(postgres: Postgres, replica: Replica) -> None:
+async def _wait_until_idle(postgres: Postgres, replica: Replica) -> None:
     """Waits until the replica has finished its startup work, as shown by low CPU usage."""
 
-    async def rests() -> bool:
+    async def is_idle() -> bool:
         meter = cpu.Meter(postgres, [replica.process])
         await asyncio.sleep(2)
-        return meter.spent().client_s < 2 * _AT_REST_SHARE
+        return meter.spent().client_s < 2 * _IDLE_CORE_FRACTION
 
-    await asyncio.sleep(_POLLS_QUICKLY_S)
+    await asyncio.sleep(_FAST_POLL_S)
     with contextlib.suppress(TimeoutError):
-        await eventually(rests, within_s=_AT_REST_WITHIN_S, every_s=0)
+        await eventually(is_idle, within_s=_IDLE_WITHIN_S, every_s=0)
 
 
-async def _quiet(connection: psycopg.Connection) -> None:
+async def _wait_until_quiet(connection: psycopg.Connection) -> None:
     """Waits until the replica's polling has backed off so far that 2 s pass without a claim or poll."""
 
     async def is_quiet() -> bool:
-        before = _looks(connection)
+        before = _poll_stats(connection)
         await asyncio.sleep(2)
-        return _looks(connection) == before
+        return _poll_stats(connection) == before
 
     await eventually(is_quiet, within_s=None, every_s=0)
 
 
-async def _pages_a_job(connection: psycopg.Connection, replica: Replica) -> int:
+async def _pages_per_job(connection: psycopg.Connection, replica: Replica) -> int:
     """Returns the buffers that claims and polls access from a job's INSERT until its delivery is recorded."""
-    _, before = _looks(connection)
+    _, before = _poll_stats(connection)
     connection.execute(_INSERT)
     await wait_until_drained(connection, replica, every_s=0.01)
-    return _looks(connection)[1] - before
+    return _poll_stats(connection)[1] - before
 
 
 async def measure_destinations(
@@ -153,29 +155,29 @@ async def measure_destinations(
     numbers: Sequence[int] = DESTINATIONS,
     *,
     probes: int = PROBES,
-) -> list[Many]:
+) -> list[IdleCost]:
     """Measures each number of destinations in `numbers`. The buffers per job are the median of `probes` jobs."""
     async with installation_on(sandbox, postgres, "_".join(["many", *map(str, numbers)])) as installation:
-        return [await _many(postgres, installation, destinations, seconds, probes) for destinations in numbers]
+        return [await _measure_idle(postgres, installation, destinations, seconds, probes) for destinations in numbers]
 
 
 async def measure_scaling(sandbox: Sandbox, postgres: Postgres, seconds: float) -> dict[str, object]:
     """Returns the CPU time of an idle replica and of a scrape with 5,000 destinations, relative to 10."""
-    few, most = found = await measure_destinations(sandbox, postgres, seconds, (FEW, MOST), probes=0)
+    few, many = found = await measure_destinations(sandbox, postgres, seconds, (FEW, MANY), probes=0)
     print_table(found)
     # Assume at least one clock tick (10 ms) of CPU time, to avoid dividing by zero.
     tick_ms = 10 / seconds
     return {
-        "idle_cpu_5000_vs_10": round(most.client_ms_per_s / max(few.client_ms_per_s, tick_ms), 1),
-        "scrape_cpu_5000_vs_10": round(most.scrape_ms / max(few.scrape_ms, 10 / _SCRAPES), 1),
+        "idle_cpu_5000_vs_10": round(many.client_ms_per_s / max(few.client_ms_per_s, tick_ms), 1),
+        "scrape_cpu_5000_vs_10": round(many.scrape_ms / max(few.scrape_ms, 10 / _SCRAPES), 1),
     }
 
 
-def print_table(found: Sequence[Many]) -> None:
+def print_table(found: Sequence[IdleCost]) -> None:
     """Prints one row per number of destinations."""
-    print("\ndestinations with nothing to do, each second, and one job for one of them:")
+    print("\nCost of idle destinations per second, and the cost of one job and one scrape:")
     print(
-        f"{'destinations':>13}{'looks':>8}{'pages':>8}{'client ms':>11}{'PG ms':>7}{'pages a job':>13}{'scrape ms':>11}"
+        f"{'destinations':>13}{'polls':>8}{'pages':>8}{'client ms':>11}{'PG ms':>7}{'pages/job':>13}{'scrape ms':>11}"
     )
     for each in found:
         pages_a_job = "–" if each.pages_a_job is None else f"{each.pages_a_job:.0f}"
@@ -187,7 +189,7 @@ def print_table(found: Sequence[Many]) -> None:
         )
 
 
-async def measure(*, seconds: Annotated[float, "of each idle time"] = 10.0) -> Figures:
+async def measure(*, seconds: Annotated[float, "duration of each idle measurement"] = 10.0) -> Figures:
     """Prints the table."""
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         found = await measure_destinations(sandbox, postgres, seconds)

@@ -15,12 +15,12 @@ from tests.support.postgres import Postgres
 
 MIB = 1 << 20
 BUDGETS_MIB = (16, 64, 256)
-_LATE_MS = 1_500
+_RESPONSE_MS = 1_500
 _WATCHED_S = 5.0
 
 
 @dataclass(frozen=True)
-class Size:
+class MemoryUsage:
     """Resident memory in MiB, after startup and at the peak."""
 
     case: str
@@ -33,19 +33,19 @@ def _rss_mib(pid: int, name: str) -> float:
     return int(line.split()[1]) / 1024
 
 
-def _size(sandbox: Sandbox, postgres: Postgres, case: "_Case") -> Size:
+def _measure_case(sandbox: Sandbox, postgres: Postgres, case: "_Case") -> MemoryUsage:
     settings = {"replica": {"payload_budget_bytes": case.budget_mib * MIB}}
-    stage = SideRunner(sandbox, postgres, replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)}))
-    with receiver(case.late_ms) as url, stage.running(url, case.in_flight, warm_up=1) as process:
+    runner = SideRunner(sandbox, postgres, replace(RELAY, environment={"BENCH_SETTINGS": json.dumps(settings)}))
+    with receiver(case.response_ms) as url, runner.running(url, case.in_flight, warm_up=1) as process:
         idle_mib = _rss_mib(process.pid, "VmRSS")
         process.send_signal(signal.SIGSTOP)
-        stage.insert(case.jobs, case.payload_bytes)
+        runner.insert(case.jobs, case.payload_bytes)
         process.send_signal(signal.SIGCONT)
         time.sleep(_WATCHED_S)
         peak_mib = _rss_mib(process.pid, "VmHWM")
-        with stage.connect() as connection:
+        with runner.connect() as connection:
             connection.execute("TRUNCATE outbox.job")  # discard the rest of the backlog before shutdown
-    return Size(case.name, idle_mib, peak_mib)
+    return MemoryUsage(case.name, idle_mib, peak_mib)
 
 
 @dataclass(frozen=True)
@@ -55,31 +55,34 @@ class _Case:
     payload_bytes: int = 500
     in_flight: int = SLOTS
     budget_mib: int = 256
-    late_ms: int = 0
+    response_ms: int = 0
 
 
 _CASES = (
     *(_Case(f"{jobs:,} jobs of 500 bytes due", jobs) for jobs in (1_000, 100_000)),
     *(
-        _Case(f"{in_flight:,} in flight, 500 bytes each", 4 * in_flight, in_flight=in_flight, late_ms=_LATE_MS)
+        _Case(f"{in_flight:,} in flight, 500 bytes each", 4 * in_flight, in_flight=in_flight, response_ms=_RESPONSE_MS)
         for in_flight in (64, 256, 1_024)
     ),
-    *(_Case(f"256 in flight, {kib} KiB each", 1_024, kib * 1_024, in_flight=256, late_ms=_LATE_MS) for kib in (4, 64)),
+    *(
+        _Case(f"256 in flight, {kib} KiB each", 1_024, kib * 1_024, in_flight=256, response_ms=_RESPONSE_MS)
+        for kib in (4, 64)
+    ),
     *(
         _Case(
-            f"1 MiB each, a budget of {budget} MiB",
+            f"1 MiB each, {budget} MiB payload budget",
             2 * budget,
             MIB,
             in_flight=2 * BUDGETS_MIB[-1],
             budget_mib=budget,
-            late_ms=_LATE_MS,
+            response_ms=_RESPONSE_MS,
         )
         for budget in BUDGETS_MIB
     ),
 )
 
 
-def measure_memory(sandbox: Sandbox, postgres: Postgres) -> Iterator[Size]:
+def measure_memory(sandbox: Sandbox, postgres: Postgres) -> Iterator[MemoryUsage]:
     """Measures memory with small-job backlogs, high concurrency, larger payloads, and 1 MiB payloads per budget."""
     for case in _CASES:
-        yield _size(sandbox, postgres, case)
+        yield _measure_case(sandbox, postgres, case)

@@ -42,12 +42,12 @@ def part(path: str) -> str:
 def shares(stats: pstats.Stats) -> Counter[str]:
     """Returns the CPU seconds of each component."""
     seconds: Counter[str] = Counter()
-    for (path, _, _), (_, _, own_s, _, callers) in stats.stats.items():  # type: ignore[attr-defined]
+    for (path, _, _), (_, _, self_s, _, callers) in stats.stats.items():  # type: ignore[attr-defined]
         if path == "~":
             for (caller, _, _), (_, _, called_s, _) in callers.items():
                 seconds[part(caller)] += called_s
         else:
-            seconds[part(path)] += own_s
+            seconds[part(path)] += self_s
     return seconds
 
 
@@ -56,29 +56,31 @@ def profile(lanes: str, jobs: int) -> pstats.Stats:
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(0) as url:
         path = sandbox.path / "profile"
         environment = {"BENCH_PROGRAM": "benchmarks.replica.profiled", "BENCH_PROFILE": str(path)}
-        stage = SideRunner(sandbox, postgres, replace(RELAY, lanes=lanes, environment=environment))
-        with stage.connect() as connection, stage.running(url) as process:
+        runner = SideRunner(sandbox, postgres, replace(RELAY, lanes=lanes, environment=environment))
+        with runner.connect() as connection, runner.running(url) as process:
             process.send_signal(signal.SIGSTOP)
-            stage.insert(jobs, 500)
+            runner.insert(jobs, 500)
             connection.execute("ANALYZE")
             process.send_signal(signal.SIGUSR1)
             process.send_signal(signal.SIGCONT)
-            stage.drained(connection, process)
+            runner.drained(connection, process)
         return pstats.Stats(str(path))
 
 
 def measure(
-    *, lanes: Annotated[str | None, "how many entities; each: one a job; without: no order"] = None, jobs: int = 5_000
+    *,
+    lanes: Annotated[str | None, "number of entities, or `each` for one per job (default: unordered jobs)"] = None,
+    jobs: int = 5_000,
 ) -> Figures:
     """Prints each component's share of the CPU time, and the most expensive functions."""
     stats = profile(lanes or "", jobs)
     seconds = shares(stats)
-    print(f"\n{jobs:,} jobs, {lanes or 'no'} lanes: {seconds.total():.2f} s of CPU time, profiled")
+    print(f"\n{jobs:,} jobs, {lanes or 'no'} lanes: {seconds.total():.2f} s of CPU time with profiling")
     for name, spent_s in seconds.most_common():
-        print(f"  {name:30}{spent_s / seconds.total():6.0%}{1e6 * spent_s / jobs:8.0f} µs a job")
-    print("\nfunctions by their own time:")
-    own = sorted(stats.stats.items(), key=lambda each: -each[1][2])[:_TOP]  # type: ignore[attr-defined]
-    for (path, line, name), (_, calls, own_s, _, _) in own:
+        print(f"  {name:30}{spent_s / seconds.total():6.0%}{1e6 * spent_s / jobs:8.0f} µs per job")
+    print("\nFunctions by CPU time, excluding their callees:")
+    most_expensive = sorted(stats.stats.items(), key=lambda each: -each[1][2])[:_TOP]  # type: ignore[attr-defined]
+    for (path, line, name), (_, calls, self_s, _, _) in most_expensive:
         where = f"{Path(*Path(path).parts[-2:])}:{line}" if path != "~" else ""
-        print(f"  {own_s / seconds.total():6.1%}{calls / jobs:8.2f} calls a job  {name} {where}")
+        print(f"  {self_s / seconds.total():6.1%}{calls / jobs:8.2f} calls per job  {name} {where}")
     return {"cpu_s": dict(seconds)}

@@ -19,13 +19,13 @@ from tests.support.waiting import eventually_sync
 
 REPLICAS = (1, 2, 4, 8)
 SLOTS = 16
-ANSWER_S = 0.1
-_SETTLES_S = 2.0
+RESPONSE_S = 0.1
+_RAMP_UP_S = 2.0
 _STARTED = "SELECT count(*) FROM outbox.replica"
 
 
 @dataclass(frozen=True)
-class Scaled:
+class ScalingResult:
     """The combined throughput of all replicas, and the CPU time per job of PostgreSQL and of the replicas."""
 
     per_s: float
@@ -33,37 +33,37 @@ class Scaled:
     client_ms: float
 
 
-def scaled(replicas: int, seconds: float) -> Scaled:
+def measure_replicas(replicas: int, seconds: float) -> ScalingResult:
     """Measures `replicas` replicas on a backlog of ordered jobs, on a new server without earlier runs' dead tuples."""
-    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(1000 * ANSWER_S) as url:
-        stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
-        with stage.connect() as connection, contextlib.ExitStack() as stack:
-            processes = [stack.enter_context(stage.running(url, SLOTS)) for _ in range(replicas)]
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres, receiver(1000 * RESPONSE_S) as url:
+        runner = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
+        with runner.connect() as connection, contextlib.ExitStack() as stack:
+            processes = [stack.enter_context(runner.running(url, SLOTS)) for _ in range(replicas)]
             eventually_sync(
                 lambda: fetch_row(connection, _STARTED) == (replicas,), "the start of all replicas", every_s=0.05
             )
             for process in processes:
                 process.send_signal(signal.SIGSTOP)
-            stage.insert(int(replicas * SLOTS / ANSWER_S * (_SETTLES_S + seconds + 1)), 500)
+            runner.insert(int(replicas * SLOTS / RESPONSE_S * (_RAMP_UP_S + seconds + 1)), 500)
             connection.execute("ANALYZE")
             for process in processes:
                 process.send_signal(signal.SIGCONT)
-            time.sleep(_SETTLES_S)
+            time.sleep(_RAMP_UP_S)
             before, meter = fetch_arrivals(url)[1], cpu.Meter(postgres, processes)
             time.sleep(seconds)
             jobs, spent = fetch_arrivals(url)[1] - before, meter.spent()
-    return Scaled(jobs / spent.wall_s, 1000 * spent.postgres_s / jobs, 1000 * spent.client_s / jobs)
+    return ScalingResult(jobs / spent.wall_s, 1000 * spent.postgres_s / jobs, 1000 * spent.client_s / jobs)
 
 
-def table(seconds: float) -> dict[int, Scaled]:
+def table(seconds: float) -> dict[int, ScalingResult]:
     """Measures and prints a row for each number of replicas."""
-    print(f"\n{SLOTS} slots each, and a receiver that takes {1000 * ANSWER_S:g} ms:")
-    print(f"{'replicas':>9}{'jobs/s':>8}{'times one':>11}{'PG ms':>7}{'client ms':>11}")
+    print(f"\nScaling with {SLOTS} slots per replica and a receiver that responds in {1000 * RESPONSE_S:g} ms:")
+    print(f"{'replicas':>9}{'jobs/s':>8}{'speedup':>11}{'PG ms':>7}{'client ms':>11}")
     found = {}
     for number in REPLICAS:
-        each = found[number] = scaled(number, seconds)
-        times = each.per_s / found[1].per_s
-        print(f"{number:9}{each.per_s:8.0f}{times:11.2f}{each.postgres_ms:7.2f}{each.client_ms:11.2f}", flush=True)
+        each = found[number] = measure_replicas(number, seconds)
+        speedup = each.per_s / found[1].per_s
+        print(f"{number:9}{each.per_s:8.0f}{speedup:11.2f}{each.postgres_ms:7.2f}{each.client_ms:11.2f}", flush=True)
     return found
 
 

@@ -32,7 +32,7 @@ NO_STATEMENTS = "100 % without statements"
 SHARES = {"off": 1.0, "1 %": 0.01, "100 %": 1.0, NO_STATEMENTS: 1.0}
 RATE_PER_S = 100
 # Twice the SDK's export interval, so that a round exports about as many spans as it creates.
-TURN_S = 10.0
+ROUND_S = 10.0
 SLOTS = 64
 WARM_UP = 600  # more than the SDK's batch of 512 spans
 _INSERT = b"""
@@ -110,36 +110,36 @@ async def steady(rounds: int) -> dict[str, list[float]]:
             running[side] = await stack.enter_async_context(traffic.start_side(relay, commit_ms=0, processes=1))
         for _ in range(rounds):
             for side in order:
-                turn = await traffic.run_round(running[side], RATE_PER_S, TURN_S)
-                found[side].append(1000 / turn.client_ms)
+                cost = await traffic.run_round(running[side], RATE_PER_S, ROUND_S)
+                found[side].append(1000 / cost.client_ms)
             order = [*order[1:], order[0]]
         for side, collector in collectors.items():
             exports, _ = fetch_arrivals(collector)
-            assert (exports == 0) == (side == "off"), f"the side {side} has exported {exports} times"
+            assert (exports == 0) == (side == "off"), f"the variant {side} has exported {exports} times"
     return found
 
 
 async def measure(*, only: Sequence[str] = ("backlog", "steady"), rounds: int = 9, jobs: int = 10_000) -> Figures:
     """Prints a table for each part."""
-    figures: dict[str, object] = {"rounds": rounds}
+    results: dict[str, object] = {"rounds": rounds}
     if "backlog" in only:
         print(f"\n{rounds} paired rounds of {jobs} jobs, {SLOTS} in flight\n")
-        figures |= {"jobs": jobs, **report(await backlog(rounds, jobs))}
+        results |= {"jobs": jobs, **report(await backlog(rounds, jobs))}
     if "steady" in only:
-        print(f"\n{rounds} paired rounds of {TURN_S:g} s at {RATE_PER_S} jobs a second\n")
-        figures["steady"] = report(await steady(rounds))
-    return figures
+        print(f"\n{rounds} paired rounds of {ROUND_S:g} s at {RATE_PER_S} jobs per second\n")
+        results["steady"] = report(await steady(rounds))
+    return results
 
 
 def report(found: Mapping[str, list[float]]) -> Figures:
     """Prints and returns each variant's median, and its ratio to the variant without tracing."""
-    print(f"{'tracing':25}{'deliveries per CPU s':>22}{'of off':>9}{'least':>8}{'most':>8}")
-    figures: dict[str, float] = {}
+    print(f"{'tracing':25}{'deliveries per CPU s':>22}{'vs off':>9}{'min':>8}{'max':>8}")
+    results: dict[str, float] = {}
     for side, each in found.items():
-        ratios = [mine / off for mine, off in zip(each, found["off"], strict=True)]
+        ratios = [traced / off for traced, off in zip(each, found["off"], strict=True)]
         median, ratio = statistics.median(each), statistics.median(ratios)
         print(f"{side:25}{median:22.0f}{ratio:9.2f}{min(ratios):8.2f}{max(ratios):8.2f}")
         name = side.replace(" %", "").replace(" ", "_")
-        figures[f"deliveries_per_cpu_s_{name}"] = round(median)
-        figures[f"ratio_{name}"] = round(ratio, 3)
-    return figures
+        results[f"deliveries_per_cpu_s_{name}"] = round(median)
+        results[f"ratio_{name}"] = round(ratio, 3)
+    return results

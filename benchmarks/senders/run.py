@@ -19,9 +19,9 @@ from benchmarks.peers import runtimes
 from benchmarks.senders import sides
 from tests.support.scenario import Length
 
-_TURNS = 3
-_LONGEST_TURN_S = 30
-_QUICK_SHARE = 10
+_ROUNDS = 3
+_MAX_ROUND_S = 30
+_QUICK_DIVISOR = 10
 
 
 @dataclass(frozen=True)
@@ -34,42 +34,42 @@ class Case:
     jobs: int
     pgrelay_jobs: int
     entities: int = 0
-    answer_ms: float = 0
+    response_ms: float = 0
     pgrelay_slots: tuple[int, ...] = (8, 24)
 
 
 CASES = {
     "unordered": Case(24_000, 600),
     "ordered": Case(12_000, 600, entities=1_000),
-    "slow": Case(2_560, 400, answer_ms=100, pgrelay_slots=(24, SLOTS)),
+    "slow": Case(2_560, 400, response_ms=100, pgrelay_slots=(24, SLOTS)),
 }
 
 
-def compared(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, RoundResult]:
+def compare_case(case: Case, ulak: Path | None, *, quick: bool) -> dict[str, RoundResult]:
     """Runs the available senders in alternating rounds. A sender with several configurations keeps the fastest."""
     starts: dict[str, list[SenderFactory]] = {"relay": [functools.partial(sides.relay, ulak)]}
     if ulak:
         starts["ulak"] = [functools.partial(sides.ulak, ulak)]
     if runtimes.pgrelay_python():
         starts["pgrelay"] = [functools.partial(sides.pgrelay, ulak, slots=slots) for slots in case.pgrelay_slots]
-    turns: dict[str, list[RoundResult]] = {name: [] for name in starts}
-    for _ in range(1 if quick else _TURNS):
-        for name, found in turns.items():
+    rounds: dict[str, list[RoundResult]] = {name: [] for name in starts}
+    for _ in range(1 if quick else _ROUNDS):
+        for name, found in rounds.items():
             count = case.pgrelay_jobs if name == "pgrelay" else case.jobs
-            jobs = numbered_jobs(count // _QUICK_SHARE if quick else count, case.entities)
+            jobs = numbered_jobs(count // _QUICK_DIVISOR if quick else count, case.entities)
             tried = {
-                each: run_round(each, jobs, answer_ms=case.answer_ms, seconds=_LONGEST_TURN_S) for each in starts[name]
+                each: run_round(each, jobs, response_ms=case.response_ms, seconds=_MAX_ROUND_S) for each in starts[name]
             }
             best = max(tried, key=lambda each: tried[each].per_s)
             starts[name] = [best]
             found.append(tried[best])
-    return {name: summarize(each) for name, each in turns.items()}
+    return {name: summarize(each) for name, each in rounds.items()}
 
 
-def table(case: str, found: dict[str, RoundResult]) -> None:
+def print_table(case: str, found: dict[str, RoundResult]) -> None:
     """Prints a row for each sender."""
     print(
-        f"\n{case:12}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'in all':>8}"
+        f"\n{case:12}{'jobs/s':>8}{'client ms':>11}{'PG ms':>8}{'total':>8}"
         f"{'missing':>9}{'repeated':>10}{'unsigned':>10}{'out of order':>14}"
     )
     for name, each in found.items():
@@ -85,17 +85,17 @@ def measure(*, length: Length, only: Sequence[str] = tuple(CASES)) -> Figures:
     """Measures each case."""
     ulak = Path(folder) if (folder := os.environ.get("RELAY_TEST_ULAK")) else None
     if not ulak:
-        print("skipping ulak: set RELAY_TEST_ULAK to the folder with the programs of a PostgreSQL that has it")
+        print("skipping ulak: set RELAY_TEST_ULAK to the `bin` directory of a PostgreSQL build that includes ulak")
     elif not (ulak / "postgres").exists():
-        sys.exit(f"RELAY_TEST_ULAK names {ulak}, which has no program `postgres`; name PostgreSQL's folder `bin`")
+        sys.exit(f"RELAY_TEST_ULAK is {ulak}, which contains no `postgres`; set it to PostgreSQL's `bin` directory")
     if not runtimes.pgrelay_python():
         print("skipping pgrelay: it needs Python 3.12 or 3.13")
-    report, faults = {}, []
+    report, errors = {}, []
     for name in only:
-        found = compared(CASES[name], ulak, quick=length.is_short)
-        table(name, found)
+        found = compare_case(CASES[name], ulak, quick=length.is_short)
+        print_table(name, found)
         report[name] = {side: asdict(each) for side, each in found.items()}
         for side, counts in report[name].items():
-            demanded = ("missing",) if side == "pgrelay" else ("missing", "unsigned", "out_of_order")
-            faults += [f"{name}, {side}: {what} is {counts[what]}" for what in demanded if counts[what]]
-    return {**report, "faults": faults}
+            must_be_zero = ("missing",) if side == "pgrelay" else ("missing", "unsigned", "out_of_order")
+            errors += [f"{name}, {side}: {what} is {counts[what]}" for what in must_be_zero if counts[what]]
+    return {**report, "faults": errors}

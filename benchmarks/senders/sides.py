@@ -14,7 +14,7 @@ from benchmarks.kit.jobs import fetch_row
 from benchmarks.kit.side_runner import ENVIRONMENT, OPTIONS, WARM_UP, SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY, SLOTS, Side
 from benchmarks.peers import runtimes
-from benchmarks.peers.verbs import Job
+from benchmarks.peers.commands import Job
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
@@ -58,15 +58,15 @@ def pgrelay(binaries: Path | None, url: str, *, slots: int) -> Iterator[Sender]:
     """Runs one pgrelay worker. Loading pauses its queue, since a suspended worker's locks would block the INSERTs."""
     side = replace(_PGRELAY, python=runtimes.pgrelay_python(), environment={"BENCH_URL": url})
     with _server(binaries) as (sandbox, postgres):
-        stage = SideRunner(sandbox, postgres, side)
-        with stage.running(url, slots, warm_up=2) as process, stage.connect() as connection:
+        runner = SideRunner(sandbox, postgres, side)
+        with runner.running(url, slots, warm_up=2) as process, runner.connect() as connection:
 
             def pause(*, paused: bool) -> None:
                 connection.execute("UPDATE pgrelay_queue SET paused = %s", (paused,))
 
             def load(jobs: Sequence[Job]) -> None:
                 pause(paused=True)
-                with stage.producer() as put:
+                with runner.producer() as put:
                     put(jobs)
 
             yield Sender(postgres, connection, side.left, [process], load, functools.partial(pause, paused=False))

@@ -26,7 +26,7 @@ class ConnectionMonitor:
         #: The PID of the backend that takes the samples.
         self.pid = connection.info.backend_pid
         #: Each replica's peak number of connections in any sample.
-        self.most = dict.fromkeys(REPLICAS, 0)
+        self.peaks = dict.fromkeys(REPLICAS, 0)
         #: When each database was last seen awake. A visit uses one connection, and an awake database has several.
         self.awake_s: dict[str, float] = {}
 
@@ -35,7 +35,7 @@ class ConnectionMonitor:
         while True:
             sessions = await (await self._connection.execute(_SESSIONS, [list(REPLICAS)])).fetchall()
             for replica, number in Counter(replica for replica, _ in sessions).items():
-                self.most[replica] = max(self.most[replica], number)
+                self.peaks[replica] = max(self.peaks[replica], number)
             for (_, database), number in Counter(sessions).items():
                 if number > 1 and database != "postgres":
                     self.awake_s[database] = time.monotonic()

@@ -25,14 +25,14 @@ _WOKEN_WITHIN_S = 5.0
 async def visit_cpu(listed: ListedDatabases) -> tuple[float, float]:
     """Returns the CPU time per visit in ms of the replicas and of the server, while all databases are asleep."""
     with psycopg.connect(listed.postgres.dsn(), autocommit=True) as connection, without_autovacuum(connection):
-        before, watching_s = listed.watch.opened().total(), cpu.process_cpu_s(listed.watch.pid)
+        before, monitor_s = listed.monitor.opened().total(), cpu.process_cpu_s(listed.monitor.pid)
         meter = cpu.Meter(listed.postgres, [replica.process for replica in listed.ledger.replicas])
         await asyncio.sleep(listed.plan.idle_s)
-        assert await listed.until(lambda: listed.watch.opened().total() > before), "the replicas visit no database"
-        spent, visits = meter.spent(), listed.watch.opened().total() - before
-        watching_s = cpu.process_cpu_s(listed.watch.pid) - watching_s
+        assert await listed.until(lambda: listed.monitor.opened().total() > before), "the replicas visit no database"
+        spent, visits = meter.spent(), listed.monitor.opened().total() - before
+        monitor_s = cpu.process_cpu_s(listed.monitor.pid) - monitor_s
     print(f"  {visits} visits in {spent.wall_s:.0f} s")
-    return 1000 * spent.client_s / visits, 1000 * (spent.postgres_s - watching_s) / visits
+    return 1000 * spent.client_s / visits, 1000 * (spent.postgres_s - monitor_s) / visits
 
 
 async def deliveries(listed: ListedDatabases) -> float:
@@ -45,10 +45,10 @@ async def wake(listed: ListedDatabases) -> float:
     """Returns the median commit-to-receiver latency in ms when a wake request follows the commit."""
     committed = {}
     async with _busy(listed):
-        for turn, name in enumerate(listed.names[listed.plan.busy :][: listed.plan.woken]):
+        for replica_index, name in enumerate(listed.names[listed.plan.busy :][: listed.plan.woken]):
             job, committed_s = await listed.commit(name)
             committed[job] = committed_s
-            await listed.wake(name, turn)
+            await listed.wake(name, replica_index)
             await listed.ledger.until(partial(contains, listed.ledger.at_s, job), _WOKEN_WITHIN_S)
         waits_s = await _waits_s(listed, committed)
     print(f"  {len(waits_s)} woken databases: from {1000 * min(waits_s):.0f} to {1000 * max(waits_s):.0f} ms")
@@ -88,21 +88,21 @@ async def _drain(listed: ListedDatabases, jobs: int) -> float:
 
 async def _wake_busy(listed: ListedDatabases) -> None:
     for name in listed.busy:
-        await asyncio.gather(*(listed.wake(name, turn) for turn in range(len(REPLICAS))))
+        await asyncio.gather(*(listed.wake(name, replica_index) for replica_index in range(len(REPLICAS))))
 
 
 @contextlib.asynccontextmanager
 async def _busy(listed: ListedDatabases) -> AsyncIterator[None]:
     """During the block, commits single jobs to each busy database, each followed by a wake request."""
-    over = asyncio.Event()
+    stop = asyncio.Event()
 
     async def produce(name: str, next_s: float) -> None:
-        for turn in cycle(range(len(REPLICAS))):
+        for replica_index in cycle(range(len(REPLICAS))):
             await asyncio.sleep(next_s - time.monotonic())
-            if over.is_set():
+            if stop.is_set():
                 return
             await listed.commit(name)
-            await listed.wake(name, turn)
+            await listed.wake(name, replica_index)
             next_s += 1 / BUSY_PER_S
 
     async with asyncio.TaskGroup() as group:
@@ -111,7 +111,7 @@ async def _busy(listed: ListedDatabases) -> AsyncIterator[None]:
         # Wait until the busy databases are awake, and those from the previous part are asleep.
         await asyncio.sleep(SLEEP_AFTER_S)
         yield
-        over.set()
+        stop.set()
     await listed.ledger.drained(listed.plan.deadline_s)
 
 

@@ -36,25 +36,28 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         await server.prepare()
         await server.copy(plan.names)
         print(f"  {plan.databases} databases are created", flush=True)
-        figures = await _measured(server, only)
+        results = await _run_parts(server, only)
         postgres.kill()  # the data is deleted next, so skip the shutdown checkpoint
-    return {"databases": plan.databases, **figures, "logged": server.logged, **report_totals(server.totals)}
+    return {"databases": plan.databases, **results, "logged": server.logged, **report_totals(server.totals)}
 
 
-async def _measured(server: Server, only: Sequence[str]) -> Figures:
-    figures: Figures = {"measured": {}}
+async def _run_parts(server: Server, only: Sequence[str]) -> Figures:
+    results: Figures = {"measured": {}}
 
-    def add(name: str, figure: float, unit: str = "", *behind: float) -> None:
-        """Records and prints a result. `behind` has its underlying values: case and baseline, or one per replica."""
-        figures[name] = round(figure, 3)
-        if behind:
-            figures["measured"][name] = [round(each, 1) for each in behind]
-        note = " and ".join(f"{each:.0f}" for each in behind)
-        print(f"{name:20}{round(figure, 2):10g} {unit:4}   {note}".rstrip(), flush=True)
+    def add(name: str, result: float, unit: str = "", *components: float) -> None:
+        """Records and prints a result. `components` are the case and baseline values, or one value per replica."""
+        results[name] = round(result, 3)
+        if components:
+            results["measured"][name] = [round(each, 1) for each in components]
+        note = " and ".join(f"{each:.0f}" for each in components)
+        print(f"{name:20}{round(result, 2):10g} {unit:4}   {note}".rstrip(), flush=True)
 
     baseline = await _baseline(server) if "deliveries" in only else None
     async with server.listed(server.plan.names) as listed:
-        print(f"  both replicas have visited all, and {len(listed.watch.awake_s)} were seen awake", flush=True)
+        print(
+            f"  both replicas have visited every database, and {len(listed.monitor.awake_s)} were seen awake",
+            flush=True,
+        )
         if "cpu" in only:
             replica_ms, server_ms = await measurements.visit_cpu(listed)
             add("visit_cpu_replica", replica_ms, "ms")
@@ -72,7 +75,7 @@ async def _measured(server: Server, only: Sequence[str]) -> Figures:
             add("memory", max(peaks), "MiB", *peaks)
     add("connections", max(server.connections.values()), "", *server.connections.values())
     add("refused", count_rejected(server.log))
-    return figures
+    return results
 
 
 async def _baseline(server: Server) -> float:

@@ -33,7 +33,7 @@ _TEMPLATE = "synced"
 _TOKEN = secrets.token_urlsafe()
 # The maximum number of short-lived producer connections. Together with the connections to the busy databases and the
 # monitor's, this stays well within the 44 connections that the replicas leave free.
-_PASSING = 8
+_MAX_PRODUCER_CONNECTIONS = 8
 _JOBS = """
 INSERT INTO outbox.job (topic, destination, entity_key, payload)
 SELECT %s, %s, 'entity-' || n %% 2, '{}' FROM generate_series(1, %s::integer) AS n ORDER BY n
@@ -51,36 +51,40 @@ class ListedDatabases:
     busy: Mapping[str, AsyncConnection]
     ports: Sequence[int]
     ledger: DatabaseLedger
-    watch: ConnectionMonitor
+    monitor: ConnectionMonitor
     client: httpx.AsyncClient
-    _passing: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_PASSING))
+    _producer_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_MAX_PRODUCER_CONNECTIONS))
 
     async def commit(self, database: str, number: int = 1) -> tuple[Job, float]:
         """Commits `number` jobs, alternating between two entities. Returns the first job and the commit time."""
         async with contextlib.AsyncExitStack() as stack:
             if (connection := self.busy.get(database)) is None:
-                await stack.enter_async_context(self._passing)
+                await stack.enter_async_context(self._producer_slots)
                 connection = await stack.enter_async_context(connected(self.postgres.dsn(database)))
             jobs = [(database, job) for (job,) in await rows(connection, _JOBS, database, DESTINATION, number)]
             self.ledger.expect(jobs)
             return jobs[0], time.monotonic()
 
-    async def wake(self, database: str, turn: int) -> None:
-        """Sends a wake request to one replica, chosen round-robin by `turn`."""
-        response = await self.client.post(f"http://127.0.0.1:{self.ports[turn % len(self.ports)]}/wake/{database}")
+    async def wake(self, database: str, replica_index: int) -> None:
+        """Sends a wake request to one replica, chosen round-robin by `replica_index`."""
+        response = await self.client.post(
+            f"http://127.0.0.1:{self.ports[replica_index % len(self.ports)]}/wake/{database}"
+        )
         assert response.status_code == httpx.codes.ACCEPTED, f"/wake/{database}: {response.status_code} {response.text}"
 
-    async def until(self, holds: Callable[[], bool]) -> bool:
-        """Waits until `holds` returns true or the plan's deadline passes, and returns the final result."""
-        return await self.ledger.until(holds, self.plan.deadline_s)
+    async def until(self, condition: Callable[[], bool]) -> bool:
+        """Waits until `condition` returns true or the plan's deadline passes, and returns the final result."""
+        return await self.ledger.until(condition, self.plan.deadline_s)
 
     async def settled(self) -> None:
         """Waits until both replicas have visited every database, and all databases are asleep."""
         pairs = len(REPLICAS) * len(self.names)
-        assert await self.until(lambda: len(self.watch.opened()) == pairs), "the replicas did not visit every database"
+        assert await self.until(lambda: len(self.monitor.opened()) == pairs), (
+            "the replicas did not visit every database"
+        )
         visited_s = time.monotonic()
         assert await self.until(
-            lambda: time.monotonic() > max([visited_s, *self.watch.awake_s.values()]) + SLEEP_AFTER_S
+            lambda: time.monotonic() > max([visited_s, *self.monitor.awake_s.values()]) + SLEEP_AFTER_S
         ), "idle databases do not fall asleep"
 
 
@@ -105,8 +109,8 @@ class Server:
         dsn = await asyncio.to_thread(self.postgres.create_database, _TEMPLATE)
         # The URL is a placeholder, because neither command sends a request.
         async with self._installation("http://127.0.0.1/", **database_settings({SINGLE: dsn})) as installation:
-            for verb in ("migrate", "sync"):
-                await installation.succeed(verb)
+            for command in ("migrate", "sync"):
+                await installation.succeed(command)
         async with connected(self.postgres.dsn()) as connection:
             await connection.execute("CREATE TABLE listed (name text PRIMARY KEY)")
             await connection.execute("GRANT SELECT ON listed TO outbox_relay")
@@ -139,20 +143,20 @@ class Server:
             await control.execute("INSERT INTO listed SELECT unnest(%s::text[])", [list(names)])
             busy = {name: await enter(connected(self.postgres.dsn(name))) for name in names[: self.plan.busy]}
             client = httpx.AsyncClient(trust_env=False, timeout=60, headers={"Authorization": f"Bearer {_TOKEN}"})
-            url, watch = await enter(ledger.served()), ConnectionMonitor(control, self.log)
+            url, monitor = await enter(ledger.served()), ConnectionMonitor(control, self.log)
             ports = [free_port() for _ in REPLICAS]
             for name, port in zip(REPLICAS, ports, strict=True):
                 ledger.replicas.append(await enter(self._replica(name, url, port)))
-            listed = ListedDatabases(self.postgres, self.plan, names, busy, ports, ledger, watch, await enter(client))
+            listed = ListedDatabases(self.postgres, self.plan, names, busy, ports, ledger, monitor, await enter(client))
             group = await enter(asyncio.TaskGroup())
-            stack.callback(group.create_task(watch.sample()).cancel)
+            stack.callback(group.create_task(monitor.sample()).cancel)
             await listed.settled()
             for port in ports:
                 await wait_for_port(port)
             yield listed
         self.totals.update(ledger.counts())
         for name in REPLICAS:
-            self.connections[name] = max(self.connections[name], watch.most[name])
+            self.connections[name] = max(self.connections[name], monitor.peaks[name])
 
     @contextlib.asynccontextmanager
     async def _replica(self, name: str, url: str, port: int) -> AsyncIterator[Replica]:
@@ -165,9 +169,9 @@ class Server:
         web = {"port": port, "wake_token": {"env": "WAKE_TOKEN"}}
         async with self._installation(
             url, **database_settings({}, listed, pool_size=POOL_SIZE, **sleep), web=web
-        ) as made:
-            made.environment["WAKE_TOKEN"] = _TOKEN
-            replica = await made.spawn(name)
+        ) as installation:
+            installation.environment["WAKE_TOKEN"] = _TOKEN
+            replica = await installation.spawn(name)
             yield replica
         for event in replica.events:
             if not self.logged[event["event"]]:

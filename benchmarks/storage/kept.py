@@ -77,17 +77,17 @@ class Table:
         return found
 
 
-async def by_turns(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], float]:
+async def alternate_claims(none: Table, kept: Table) -> tuple[dict[str, list[Cost]], float]:
     """Returns the claim costs for each case, and the total seconds that retention spent deleting."""
     costs: dict[str, list[Cost]] = {"none": [], "kept": [], "deleted meanwhile": []}
     deleting_s = 0.0
     async with Database(kept.dsn, name="retention", pool_size=1) as database:
         retention = RetentionSection(done_s=3_600)
-        retainer = Pruner(database, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1))
+        pruner = Pruner(database, ServedDestinations(), lambda: retention, wake=lambda _: None, rng=random.Random(1))
 
         async def delete() -> None:
             while True:
-                await asyncio.sleep(await retainer.step())
+                await asyncio.sleep(await pruner.step())
 
         for number in range(_ROUNDS):
             # Shuffle the cases, because vacuum runs after each deletion and affects the next case.
@@ -108,7 +108,7 @@ async def measure(*, jobs: int = 2_000_000, payload_bytes: int = 500) -> Figures
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
         none = Table(await create_migrated_db(postgres, "none"), 0, payload_bytes)
         kept = Table(await create_migrated_db(postgres, "kept"), jobs, payload_bytes)
-        costs, deleting_s = await by_turns(none, kept)
+        costs, deleting_s = await alternate_claims(none, kept)
         [[left]] = kept.planner.fetch("SELECT count(*) FROM outbox.job WHERE status = 'done'")
         none.planner.close()
         kept.planner.close()
@@ -119,12 +119,12 @@ async def measure(*, jobs: int = 2_000_000, payload_bytes: int = 500) -> Figures
         f" {sum(indexes):.0f} in indexes"
     )
     print(f"a week at 500 jobs/s: {_WEEK / 1e6:.0f} million jobs, {_WEEK * (table + sum(indexes)) / 1e9:.0f} GB")
-    print(f"{per_s:.0f} rows deleted per second; a day's 43.2 million take {43.2e6 / per_s / 3_600:.1f} h")
+    print(f"{per_s:.0f} rows deleted per second; one day's 43.2 million rows take {43.2e6 / per_s / 3_600:.1f} h")
     medians = {name: Cost(*map(statistics.median, zip(*found, strict=True))) for name, found in costs.items()}
-    above = medians["none"]
+    previous = medians["none"]
     for name, cost in medians.items():
-        pages, ms, cpu_ms = (one / other for one, other in zip(cost, above, strict=True))
+        pages, ms, cpu_ms = (one / other for one, other in zip(cost, previous, strict=True))
         print(f"claim of 64, {name:18}{cost.pages:5.0f} pages ({pages:.2f}), {cost.ms:6.2f} ms ({ms:.2f}),", end=" ")
         print(f"CPU {cost.cpu_ms:5.2f} ms ({cpu_ms:.2f})")
-        above = cost
+        previous = cost
     return {"claim": {name: cost._asdict() for name, cost in medians.items()}, "deleted_per_s": per_s}

@@ -70,17 +70,17 @@ async def _buffers(dsn: str, path: str) -> float:
 
     A session is guaranteed to report its statistics only when it ends, so each page uses its own connections.
     """
-    before = await _one(dsn, _BUFFERS)
+    before = await _fetch_int(dsn, _BUFFERS)
     async with site(dsn) as found, found.browser() as browser:
         await log_in(browser, TOKENS["admin"])
         for _ in range(REQUESTS):
-            answer = await browser.get(path, headers={"Authorization": f"Bearer {TOKENS['admin']}"}, timeout=60)
-            assert answer.status_code in {200, 409}, answer.text
-    await eventually(lambda: _one(dsn, _ENDED), "the end of the dashboard's sessions", every_s=0.01)
-    return (await _one(dsn, _BUFFERS) - before) / REQUESTS
+            response = await browser.get(path, headers={"Authorization": f"Bearer {TOKENS['admin']}"}, timeout=60)
+            assert response.status_code in {200, 409}, response.text
+    await eventually(lambda: _fetch_int(dsn, _ENDED), "the dashboard's sessions to end", every_s=0.01)
+    return (await _fetch_int(dsn, _BUFFERS) - before) / REQUESTS
 
 
-async def _one(dsn: str, query: str) -> int:
+async def _fetch_int(dsn: str, query: str) -> int:
     [[found]] = await run(dsn, query)
     return int(found)
 
@@ -91,9 +91,9 @@ async def measure(*, jobs: int = 2_000_000) -> Figures:
         dsn = await create_migrated_db(postgres, "pages")
         await asyncio.to_thread(fill, dsn, jobs // 14)
         await run(dsn, _TRAFFIC)
-        ids = {name: await _one(dsn, query) for name, query in _IDS.items()}
-        filled = await _one(dsn, "SELECT count(*) FROM outbox.job")
-        print(f"buffers of a page, with {filled:,} jobs")
+        ids = {name: await _fetch_int(dsn, query) for name, query in _IDS.items()}
+        filled = await _fetch_int(dsn, "SELECT count(*) FROM outbox.job")
+        print(f"Buffers read per dashboard page, with {filled:,} jobs")
         buffers = {}
         for name, path in PATHS.items():
             buffers[name] = await _buffers(dsn, path.format(**ids))

@@ -130,14 +130,14 @@ async def measure(
     *,
     only: Sequence[str] = _ALGORITHMS,
     postgres: MajorOption = "15",
-    jobs: Annotated[int, "of each row"] = 1_000,
+    jobs: Annotated[int, "jobs per measurement"] = 1_000,
 ) -> Figures:
     """Prints a row per algorithm, payload size and workload. The embedded PostgreSQL does not support LZ4."""
     rng = random.Random(0)
     samples = [[order_json(rng, size) for _ in range(jobs)] for size in _SIZES]
     destinations = {"topics": ["bench", "orders.*"]}
-    figures: Figures = {}
-    print(f"{'bytes per job':32}{'WAL':>10}{'disk':>10}{'stored':>10}")
+    results: Figures = {}
+    print(f"{'Bytes per job':32}{'WAL':>10}{'disk':>10}{'stored':>10}")
     with (
         Sandbox() as sandbox,
         instrumented_postgres(sandbox, major=postgres, options=SERVERS["usual"]) as server,
@@ -157,6 +157,6 @@ async def measure(
                             workloads = Workloads(installation, connection, replica, payloads)
                             for name, cost in (await _costs(workloads, retains=not retention)).items():
                                 title = f"{algorithm}, {sum(map(len, payloads)) // jobs}, {name}"
-                                figures[title] = asdict(cost)
+                                results[title] = asdict(cost)
                                 print(f"{title:32}{cost.wal:10}{cost.disk:10}{cost.stored:10}", flush=True)
-    return figures
+    return results

@@ -16,7 +16,7 @@ async def measure(*, endpoints: int = 100_000, jobs: int = 10_000_000) -> Figure
         async with meter(postgres.create_database("portal")) as measured:
             await measured.grow(endpoints=endpoints, jobs=jobs, every=EVERY)
             pages = await measured.pages()
-    print(f"buffers of a page, with {endpoints:,} endpoints, {jobs:,} jobs, {jobs // EVERY:,} of the tenant")
+    print(f"Buffers per portal page, with {endpoints:,} endpoints and {jobs:,} jobs ({jobs // EVERY:,} for the tenant)")
     for path, buffers in pages.items():
         print(f"{path:36} {buffers:9,}")
     return {"buffers": pages}

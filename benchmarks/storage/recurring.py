@@ -82,8 +82,8 @@ async def pages(dsn: str, case: Case, *, held: bool) -> list[float]:
 
 async def measure() -> Figures:
     """Prints a row for each case."""
-    print(f"\npages for each job of {ENTITIES} recurring entities, in four times {QUARTER} rounds:")
-    print(f"{'':34}{'no snapshot':>12}{'first':>8}{'second':>8}{'third':>8}{'fourth':>8}{'for each earlier job':>22}")
+    print(f"\nBuffers per job for {ENTITIES} recurring entities, in four periods of {QUARTER} rounds:")
+    print(f"{'':34}{'no snapshot':>12}{'first':>8}{'second':>8}{'third':>8}{'fourth':>8}{'per earlier job':>22}")
     growths = {}
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         dsn = await create_migrated_db(postgres, "recurring")

@@ -1,4 +1,4 @@
-"""The cost per job of `store_responses`: WAL, disk space, statements and the CPU time of redaction.
+"""Measures the cost per job of `store_responses`: WAL, disk space, statements and the CPU time of redaction.
 
 The benchmark claims and settles full batches itself, so the counts do not depend on the machine's load. WAL covers
 delivery and deletion, without full-page writes or vacuum. Responses are random hexadecimal text, which PostgreSQL does
@@ -29,21 +29,21 @@ _SIZE = "SELECT pg_total_relation_size('outbox.response')"
 _REDACTIONS = 1_000
 
 
-async def _costs(stage: SideRunner, batches: int, body: bytes | None) -> dict[str, float]:
+async def _costs(runner: SideRunner, batches: int, body: bytes | None) -> dict[str, float]:
     jobs = batches * SLOTS
-    stage.insert(jobs, 500)
-    with stage.connect() as watcher:
+    runner.insert(jobs, 500)
+    with runner.connect() as watcher:
         watcher.execute("ANALYZE outbox.job")
-        async with Database(stage.dsn, name="responses", pool_size=1) as database:
+        async with Database(runner.dsn, name="responses", pool_size=1) as database:
             store = Store(database, locked_by="responses", lease_s=LEASE_S)
-            [empty], before = fetch_row(watcher, _SIZE), stage.used(watcher)
+            [empty], before = fetch_row(watcher, _SIZE), runner.used(watcher)
             for _ in range(batches):
                 claimed = await store.claim([ClaimRange(DESTINATION, 1, SLOTS, SLOTS)], payload_bytes=PAYLOAD_BUDGET)
                 await store.settle([replace(done(job), response=body) for job in claimed.jobs])
-            delivery, [full] = stage.used(watcher).since(before), fetch_row(watcher, _SIZE)
+            delivery, [full] = runner.used(watcher).since(before), fetch_row(watcher, _SIZE)
             assert fetch_row(watcher, "SELECT count(*) FROM outbox.response") == (0 if body is None else jobs,)
             assert (await prune_jobs(database, 0.0, limit=jobs)).rows == jobs
-            total = stage.used(watcher).since(before)
+            total = runner.used(watcher).since(before)
     return {
         "WAL bytes": total.wal_bytes / jobs,
         "disk bytes": (full - empty) / jobs,
@@ -54,21 +54,23 @@ async def _costs(stage: SideRunner, batches: int, body: bytes | None) -> dict[st
 
 
 def _redaction_us(body: bytes) -> float:
-    answer, credentials = Response(200, {}, body), [random.Random(1).randbytes(20).hex()]
+    response, credentials = Response(200, {}, body), [random.Random(1).randbytes(20).hex()]
     began_s = time.process_time()
     for _ in range(_REDACTIONS):
-        sanitize_body(answer, credentials)
+        sanitize_body(response, credentials)
     return (time.process_time() - began_s) / _REDACTIONS * 1e6
 
 
-def measure(*, postgres: MajorOption = "embedded", batches: Annotated[int, "per response size"] = 50) -> Figures:
+def measure(
+    *, postgres: MajorOption = "embedded", batches: Annotated[int, "batches per response size"] = 50
+) -> Figures:
     """Prints one line per response size."""
-    figures: Figures = {}
+    results: Figures = {}
     with Sandbox() as sandbox, instrumented_postgres(sandbox, major=postgres, options=_OPTIONS) as server:
         for size in (None, 0, 200, 4096):
             name = "off" if size is None else f"{size} bytes"
             body = None if size is None else random.Random(0).randbytes(size // 2).hex().encode()
             costs = asyncio.run(_costs(SideRunner(sandbox, server, RELAY), batches, body))
-            figures[name] = round(costs["WAL bytes"])
+            results[name] = round(costs["WAL bytes"])
             print(f"{name:12}{', '.join(f'{value:.1f} {unit}' for unit, value in costs.items())}", flush=True)
-    return figures
+    return results

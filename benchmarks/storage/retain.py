@@ -47,7 +47,7 @@ from tests.support.waiting import eventually
 OPTIONS = {"autovacuum_naptime": "1s", "full_page_writes": "off", "max_wal_size": "4GB", "synchronous_commit": "off"}
 SLOTS = 64
 _CHUNK = 500
-_VACUUMS_A_TURN = 4
+_VACUUMS_PER_TURNOVER = 4
 _BYTES = 490
 _PROBES = 15
 
@@ -93,7 +93,7 @@ SELECT c.relname, pg_relation_size(c.oid) / 8192
 """
 _LISTED = 100
 _DEAD = dead_scan(JobQuery(status="dead"), Facts())
-_LOOKS: Mapping[str, Sequence[tuple[str, Mapping[str, object]]]] = {
+_COMMANDS: Mapping[str, Sequence[tuple[str, Mapping[str, object]]]] = {
     "relay dead list": [(_DEAD.statement, scan_parameters(_DEAD, _DEAD.start, batch_size=1_000, limit=1_000))],
     "relay operations": [("operations", {"destination": "d1", "job_id": None, "limit": _LISTED})],
 }
@@ -127,7 +127,7 @@ def fill(dsn: str, statement: bytes, *values: int) -> None:
         connection.execute("ANALYZE outbox.job")
 
 
-def looks(dsn: str, jobs: int, destinations: int) -> Figures:
+def measure_commands(dsn: str, jobs: int, destinations: int) -> Figures:
     """Measures the buffers that operator commands read. Each dead job has one failed attempt and one operation."""
     fill(dsn, _MIX.format(destinations=destinations).encode(), jobs)
     with connect(dsn) as connection:
@@ -135,10 +135,10 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
         connection.execute(names, (destinations,))
         connection.execute(_HISTORY)
         connection.execute("ANALYZE outbox.attempt, outbox.operation")
-    print(f"\npages that a look reads of {jobs:,} jobs for {destinations} destinations")
-    figures = {}
+    print(f"\nBuffers read per command, with {jobs:,} jobs and {destinations} destinations:")
+    results = {}
     with closing(Planner(dsn)) as planner, planner.use_statistics("analysed"):
-        for command, statements in {"relay status": _status(destinations), **_LOOKS}.items():
+        for command, statements in {"relay status": _status(destinations), **_COMMANDS}.items():
             pages = {
                 name: buffers(planner.explain(name, values, "custom", analyze=True)) for name, values in statements
             }
@@ -148,15 +148,15 @@ def looks(dsn: str, jobs: int, destinations: int) -> Figures:
                 pages["count_behind"] = buffers(planner.explain("count_behind", count_behind, "custom", analyze=True))
             total = sum(pages.values())
             print(f"  {command:18}{total:8,}  {', '.join(f'{name} {n:,}' for name, n in pages.items())}")
-            figures[f"{command.replace(' ', '_')}_pages_{destinations}_destinations"] = total
-    return figures
+            results[f"{command.replace(' ', '_')}_pages_{destinations}_destinations"] = total
+    return results
 
 
 def claim_cost(planner: Planner, destination: str = "probe") -> tuple[int, float]:
     """Returns the buffer count and duration in ms of one claim of 64 jobs, which is rolled back."""
-    asked = [ClaimRange(destination, priority, SLOTS, SLOTS) for priority in range(4)]
+    ranges = [ClaimRange(destination, priority, SLOTS, SLOTS) for priority in range(4)]
     parameters = {
-        **claim_parameters(asked, single_row=False),
+        **claim_parameters(ranges, single_row=False),
         "locked_by": "probe",
         "lease_s": 60.0,
         "payload_bytes": 1 << 28,
@@ -176,7 +176,7 @@ async def _deliver(connection: psycopg.Connection, planner: Planner, jobs: int) 
     return jobs / (time.monotonic() - started_s), *cost
 
 
-async def clean(installation: Installation, old: int, jobs: int) -> Figures:
+async def measure_retention(installation: Installation, old: int, jobs: int) -> Figures:
     """Compares deliveries while retention deletes `old` finished rows with deliveries while nothing is deleted."""
     dsn = installation.dsn
     fill(dsn, INSERT_OLD_JOBS, _BYTES, old)
@@ -184,21 +184,23 @@ async def clean(installation: Installation, old: int, jobs: int) -> Figures:
     took_s = 0.0
     with connect(dsn) as connection, closing(Planner(dsn)) as planner, receiver(0) as url:
         connection.execute(JOBS, ("probe", 10 * SLOTS))
-        for cleaning, found in bursts.items():
-            retention = {"done_s": 3600 if cleaning else 30 * 86_400, "batch": 5_000, "sweep_s": 1}
+        for is_deleting, found in bursts.items():
+            retention = {"done_s": 3600 if is_deleting else 30 * 86_400, "batch": 5_000, "sweep_s": 1}
             started_s = time.monotonic()
             async with running_replica(
                 installation, {DESTINATION: {"url": url, "max_in_flight": SLOTS}}, retention=retention
             ):
-                while fetch_row(connection, _ANY_OLD.decode())[0] if cleaning else len(found) < _PROBES:
+                while fetch_row(connection, _ANY_OLD.decode())[0] if is_deleting else len(found) < _PROBES:
                     found.append(await _deliver(connection, planner, jobs))
             took_s = time.monotonic() - started_s
-    medians = {cleaning: list(map(statistics.median, zip(*found, strict=True))) for cleaning, found in bursts.items()}
-    print(f"\n{old:,} finished rows deleted in {took_s:.0f} s, beside deliveries in bursts of {jobs}")
+    medians = {
+        is_deleting: list(map(statistics.median, zip(*found, strict=True))) for is_deleting, found in bursts.items()
+    }
+    print(f"\n{old:,} finished rows deleted in {took_s:.0f} s, while jobs were delivered in bursts of {jobs}")
     print(f"  {'':14}{'jobs/s':>8}{'claim, pages':>14}{'claim, ms':>11}")
-    for cleaning, (rate, pages, ms) in medians.items():
-        print(f"  {'cleaning' if cleaning else 'not cleaning':14}{rate:8.0f}{pages:14.0f}{ms:11.1f}")
-    ratios = [beside / alone for alone, beside in zip(medians[False], medians[True], strict=True)]
+    for is_deleting, (rate, pages, ms) in medians.items():
+        print(f"  {'deleting' if is_deleting else 'not deleting':14}{rate:8.0f}{pages:14.0f}{ms:11.1f}")
+    ratios = [during / alone for alone, during in zip(medians[False], medians[True], strict=True)]
     print(f"  {'ratio':14}{ratios[0]:8.2f}{ratios[1]:14.2f}{ratios[2]:11.2f}")
     return {
         "cleaned_rows_per_s": old / took_s,
@@ -210,17 +212,17 @@ async def clean(installation: Installation, old: int, jobs: int) -> Figures:
 
 async def _replace(store: Store, connection: psycopg.Connection, jobs: int, *, keep_done: bool) -> None:
     """Inserts, claims, settles and deletes `jobs` jobs."""
-    asked = [ClaimRange("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
+    ranges = [ClaimRange("bench", priority, _CHUNK, _CHUNK) for priority in range(4)]
     for _ in range(jobs // _CHUNK):
         connection.execute(JOBS, ("bench", _CHUNK))
-        claimed = (await store.claim(asked, payload_bytes=1 << 30)).jobs
+        claimed = (await store.claim(ranges, payload_bytes=1 << 30)).jobs
         assert len(claimed) == _CHUNK
         await store.settle([Settlement(job, "done") for job in claimed])
         if keep_done:
             assert (await prune_jobs(store.database, 0.0, limit=_CHUNK)).rows == _CHUNK
 
 
-async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:
+async def _turn_over(dsn: str, live: int, turnovers: int, *, keep_done: bool) -> tuple[list[dict[str, int]], float]:
     """Returns the table and index sizes in pages after each turnover, and the WAL bytes per job.
 
     Vacuum runs after a fixed number of jobs. Autovacuum is time-based, so it would make the sizes depend on the
@@ -233,33 +235,33 @@ async def _turn_over(dsn: str, live: int, turns: int, *, keep_done: bool) -> tup
         log = fetch_row(connection, "SELECT pg_current_wal_insert_lsn()")[0]
         async with Database(dsn, name="turnover", pool_size=1) as database:
             store = Store(database, locked_by="turnover", lease_s=600.0, keep_done=keep_done)
-            for _ in range(turns):
-                for _ in range(_VACUUMS_A_TURN):
-                    await _replace(store, connection, live // _VACUUMS_A_TURN, keep_done=keep_done)
+            for _ in range(turnovers):
+                for _ in range(_VACUUMS_PER_TURNOVER):
+                    await _replace(store, connection, live // _VACUUMS_PER_TURNOVER, keep_done=keep_done)
                     connection.execute("VACUUM (ANALYZE) outbox.job")
                 sizes.append(dict(connection.execute(_SIZES.encode()).fetchall()))
         [wal] = fetch_row(connection, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), %s)", log)
-    return sizes, float(wal) / (turns * live)
+    return sizes, float(wal) / (turnovers * live)
 
 
-async def turn_over(dsn: str, live: int, turns: int) -> Figures:
-    """Measures bloat and WAL over `turns` turnovers of `live` rows, and then WAL when the settle deletes each job."""
-    sizes, wal = await _turn_over(dsn, live, turns, keep_done=True)
-    print(f"\npages after each of {turns} turnovers of {live:,} rows")
-    figures, settled = {}, {}
+async def turn_over(dsn: str, live: int, turnovers: int) -> Figures:
+    """Measures bloat and WAL while `live` rows are replaced repeatedly, then WAL if the settle deletes jobs."""
+    sizes, wal = await _turn_over(dsn, live, turnovers, keep_done=True)
+    print(f"\nTable and index pages after each of {turnovers} turnovers of {live:,} rows:")
+    results, settled = {}, {}
     for name in sorted(sizes[0]):
         pages = [each[name] for each in sizes]
         print(f"  {name:16}{' '.join(f'{n:6}' for n in pages)}")
         # The first turnovers allocate space for two versions of each row. After that, the size should be stable.
         settled[name] = max(pages[: len(pages) // 2])
-        figures[f"turnover_{name}_growth"] = (pages[-1] + 1) / (settled[name] + 1)
-    _, deleting = await _turn_over(dsn, live, max(1, turns // 5), keep_done=False)
+        results[f"turnover_{name}_growth"] = (pages[-1] + 1) / (settled[name] + 1)
+    _, deleting = await _turn_over(dsn, live, max(1, turnovers // 5), keep_done=False)
     print(
-        f"  bytes of write-ahead log a job: {wal:.0f} kept and deleted later, {deleting:.0f} deleted by the settle,"
+        f"  WAL bytes per job: {wal:.0f} if retention deletes it, {deleting:.0f} if the settle deletes it,"
         f" ratio {deleting / wal:.2f}"
     )
     return {
-        **figures,
+        **results,
         "turnover_settled_pages": settled,
         "wal_bytes_kept": wal,
         "wal_bytes_deleted_at_settle": deleting,
@@ -272,9 +274,9 @@ async def measure(*, length: Length) -> Figures:
     print(f"{platform.machine()}, {os.cpu_count()} cores, Python {platform.python_version()}")
     with Sandbox() as sandbox, Postgres(sandbox, tcp=True, options=OPTIONS) as postgres:
         # The turnovers disable autovacuum, so they use a separate database.
-        figures = await turn_over(await create_migrated_db(postgres, "turnover"), length(10_000, 50_000), length(5, 20))
+        results = await turn_over(await create_migrated_db(postgres, "turnover"), length(10_000, 50_000), length(5, 20))
         async with installation_on(sandbox, postgres, "cleaned") as installation:
-            figures |= await clean(installation, length(30_000, 400_000), length(300, 1_000))
+            results |= await measure_retention(installation, length(30_000, 400_000), length(300, 1_000))
         for destinations in (10, 100):
-            figures |= looks(installation.dsn, length(200_000, 2_000_000), destinations)
-    return figures
+            results |= measure_commands(installation.dsn, length(200_000, 2_000_000), destinations)
+    return results

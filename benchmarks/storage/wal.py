@@ -43,10 +43,10 @@ def _payload(rng: random.Random) -> str:
     return json.dumps({"order_id": id_(), "customer_id": id_(), "status": "paid", "currency": "EUR", "lines": lines})
 
 
-def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]:
+def _measure_steps(runner: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]:
     """Returns the WAL bytes per job for each of `_STEPS`."""
     rng = random.Random(0)
-    with stage.connect() as connection, stage.running(url) as replica, stage.producer() as put:
+    with runner.connect() as connection, runner.running(url) as replica, runner.producer() as put:
 
         def vacuum() -> None:
             connection.execute("VACUUM outbox.job")
@@ -61,16 +61,16 @@ def _life(stage: SideRunner, url: str, jobs: int, *, waits: bool) -> list[float]
             if waits:
                 replica.send_signal(signal.SIGSTOP)
             for number in range(jobs):
-                put([(_payload(rng), stage.key(number))])
+                put([(_payload(rng), runner.key(number))])
             if waits:
                 after_checkpoint(vacuum)
                 connection.execute("CHECKPOINT")
                 replica.send_signal(signal.SIGCONT)
-            stage.drained(connection, replica)
+            runner.drained(connection, replica)
 
-        stage.retain()  # delete the warm-up jobs
+        runner.retain()  # delete the warm-up jobs
         vacuum()
-        found = [after_checkpoint(step) for step in (insert_and_deliver, vacuum, stage.retain, vacuum)]
+        found = [after_checkpoint(step) for step in (insert_and_deliver, vacuum, runner.retain, vacuum)]
         assert fetch_row(connection, "SELECT count(*) FROM outbox.job") == (0,), "retention has left jobs"
     return found
 
@@ -79,19 +79,21 @@ def measure(
     *,
     only: Sequence[str] = tuple(SERVERS),
     postgres: MajorOption = "embedded",
-    jobs: Annotated[int, "of each row"] = 3_000,
+    jobs: Annotated[int, "jobs per measurement"] = 3_000,
 ) -> Figures:
     """Prints two rows per server configuration: for immediate delivery and for delivery from a backlog."""
-    print(f"{'bytes of WAL for each job':28}{''.join(f'{step:>21}' for step in (*_STEPS, 'in all'))}")
-    figures: Figures = {}
+    print(f"{'WAL bytes per job':28}{''.join(f'{step:>21}' for step in (*_STEPS, 'total'))}")
+    results: Figures = {}
     for name in only:
         with (
             Sandbox() as sandbox,
             instrumented_postgres(sandbox, major=postgres, options=SERVERS[name]) as server,
             receiver(0) as url,
         ):
-            for way, waits in (("at once", False), ("from a backlog", True)):
-                steps = _life(SideRunner(sandbox, server, ONE_JOB_PER_LANE), url, jobs, waits=waits)
-                figures[f"{name}, {way}"] = round(sum(steps))
-                print(f"{f'{name}, {way}':28}{''.join(f'{each:21.0f}' for each in (*steps, sum(steps)))}", flush=True)
-    return figures
+            for timing, waits in (("at once", False), ("from a backlog", True)):
+                steps = _measure_steps(SideRunner(sandbox, server, ONE_JOB_PER_LANE), url, jobs, waits=waits)
+                results[f"{name}, {timing}"] = round(sum(steps))
+                print(
+                    f"{f'{name}, {timing}':28}{''.join(f'{each:21.0f}' for each in (*steps, sum(steps)))}", flush=True
+                )
+    return results

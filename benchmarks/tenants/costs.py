@@ -21,7 +21,7 @@ from tests.support.waiting import eventually
 
 _INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, payload) VALUES (%s, %s, %s, %s)"
 _INSERT_BY_TOPIC = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s)"
-_ROWS_A_TURN, _INSERT_TURNS, _SCRAPES = 12, 60, 15
+_ROWS_PER_ROUND, _INSERT_ROUNDS, _SCRAPES = 12, 60, 15
 _ROUTED = """
 SELECT json_object_agg(kind, jobs)
   FROM (SELECT CASE WHEN destination ^@ 'ep.' THEN 'endpoint' ELSE coalesce(destination, status) END, count(*)
@@ -34,13 +34,13 @@ SELECT coalesce(sum(calls), 0)::bigint
 """
 _SAMPLED = b"relay_table_dead_rows"
 # A replica polls quickly for a while after its last job.
-_SETTLING_S = 5.0
+_FAST_POLL_S = 5.0
 
 
 async def inserts(_plan: Plan, case: Tenants, _baseline: Tenants) -> list[Comparison]:
     """Compares the backend CPU time of a single-row INSERT for a tenant with one for a configured destination."""
     cost = await asyncio.to_thread(_insert_cost, case)
-    rows = (1 + _INSERT_TURNS) * _ROWS_A_TURN
+    rows = (1 + _INSERT_ROUNDS) * _ROWS_PER_ROUND
     # Check the routing, because a routing error does not fail the INSERT and would just look cheap.
     routed = await value(case.connection, _ROUTED)
     assert routed == {"endpoint": rows, QUIET: rows}, json.dumps(routed)
@@ -60,8 +60,8 @@ def _insert_cost(side: Tenants) -> insert.Cost:
         for pid in (0, backend):
             os.sched_setaffinity(pid, {max(cores)})
 
-        def turn(*, for_tenant: bool) -> float:
-            targets = [next(tenants) if for_tenant else routing_fields(QUIET) for _ in range(_ROWS_A_TURN)]
+        def run_round(*, for_tenant: bool) -> float:
+            targets = [next(tenants) if for_tenant else routing_fields(QUIET) for _ in range(_ROWS_PER_ROUND)]
             rows = [(each["tenant"], each["topic"], next(entities), PAYLOAD) for each in targets]
             before_s = cpu.process_cpu_s(backend)
             for row in rows:
@@ -69,8 +69,8 @@ def _insert_cost(side: Tenants) -> insert.Cost:
             return 1e6 * (cpu.process_cpu_s(backend) - before_s) / len(rows)
 
         try:
-            pair = (partial(turn, for_tenant=True), partial(turn, for_tenant=False))
-            return insert.compare_alternating({"insert": pair}, _INSERT_TURNS)["insert"]
+            pair = (partial(run_round, for_tenant=True), partial(run_round, for_tenant=False))
+            return insert.compare_alternating({"insert": pair}, _INSERT_ROUNDS)["insert"]
         finally:
             os.sched_setaffinity(0, cores)
 
@@ -78,24 +78,24 @@ def _insert_cost(side: Tenants) -> insert.Cost:
 async def starts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """Compares the time from process start to the first delivery to an endpoint."""
 
-    async def start_s(side: Tenants, _turn: int) -> float:
+    async def start_s(side: Tenants, _round_index: int) -> float:
         await side.stop()
         began_s = time.monotonic()
         await side.start()
         return time.monotonic() - began_s
 
-    return [compare_pairs("start", "s", await run_alternating(case, baseline, plan.process_turns, start_s))]
+    return [compare_pairs("start", "s", await run_alternating(case, baseline, plan.process_rounds, start_s))]
 
 
 async def statuses(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """Compares the duration of `relay status`."""
 
-    async def status_s(side: Tenants, _turn: int) -> float:
+    async def status_s(side: Tenants, _round_index: int) -> float:
         began_s = time.monotonic()
         await side.installation.succeed("status")
         return time.monotonic() - began_s
 
-    return [compare_pairs("status", "s", await run_alternating(case, baseline, plan.process_turns, status_s))]
+    return [compare_pairs("status", "s", await run_alternating(case, baseline, plan.process_rounds, status_s))]
 
 
 async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
@@ -108,7 +108,7 @@ async def scrapes(_plan: Plan, case: Tenants, baseline: Tenants) -> list[Compari
         async def is_sampled(side: Tenants) -> bool:
             return _SAMPLED in await scraped(side)
 
-        async def scrape_ms(side: Tenants, _turn: int) -> float:
+        async def scrape_ms(side: Tenants, _round_index: int) -> float:
             began_s = time.monotonic()
             await scraped(side)
             return 1000 * (time.monotonic() - began_s)
@@ -123,7 +123,7 @@ async def idle(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]
     """Compares the statements per minute of idle replicas, including the probes of failing endpoints."""
 
     async def per_minute(side: Tenants) -> float:
-        await asyncio.sleep(_SETTLING_S)
+        await asyncio.sleep(_FAST_POLL_S)
         before, began_s = await value(side.connection, _STATEMENTS), time.monotonic()
         await asyncio.sleep(plan.idle_s)
         return 60 * (await value(side.connection, _STATEMENTS) - before) / (time.monotonic() - began_s)

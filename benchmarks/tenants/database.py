@@ -111,12 +111,12 @@ class Template:
         """Returns an installation that delivers to the receivers, and serves HTTP on `port`."""
         destinations = {
             name: {"url": origin + receiver_path(name)}
-            for name, origin in zip((BUSY, QUIET), self.receivers.answering, strict=False)
+            for name, origin in zip((BUSY, QUIET), self.receivers.working, strict=False)
         }
         installation = make_installation(self.sandbox, dsn)
         destinations |= self.receivers.destinations
-        for name, own in destinations.items():
-            destinations[name] = {"topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}], **own}
+        for name, settings in destinations.items():
+            destinations[name] = {"topics": [f"{name}.paid"], "secrets": [{"env": name.upper()}], **settings}
             installation.environment[name.upper()] = webhook_secret(f"/{name}/0")
         endpoints = {
             "keys": [{"env": "ENDPOINT_KEY"}],
@@ -140,8 +140,8 @@ async def template(
     """Migrates a database, and seeds it with endpoints at these receivers."""
     dsn = postgres.create_database(name)
     await migrate(dsn, endpoints=True, compress_if_new=True)
-    made = Template(sandbox, postgres, name, population, served)
-    async with made.installation(dsn, free_port()) as installation, connected(dsn) as connection:
+    seeded = Template(sandbox, postgres, name, population, served)
+    async with seeded.installation(dsn, free_port()) as installation, connected(dsn) as connection:
         await installation.succeed("sync")
         await seed(connection, population, served)
-    return made
+    return seeded

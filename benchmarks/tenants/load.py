@@ -18,7 +18,7 @@ from tests.support.waiting import WAIT_TIMEOUT_S
 
 _BUSY_TENANT, _QUIET_TENANT = "t-1", "solo-1"
 _QUIET_PER_S = 100
-_THAWING_S = 0.2
+_RESUME_S = 0.2
 # Most endpoints get one job, which is the worst case for a replica's cache. Every tenth tenant gets a lane of three.
 _LANE, _LANE_EVERY = 3, 10
 _SPREAD = """
@@ -64,11 +64,11 @@ SELECT format('/%%s/%%s', j.payload ->> 'owner', coalesce(e.slot, 0)), j.entity_
 async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
     """Compares the throughput of jobs spread over many tenants with the same jobs and lanes for one destination."""
 
-    async def per_s(side: Tenants, turn: int) -> float:
-        share = plan.population.tenants // plan.turns
-        tenants = range(turn * share, (turn + 1) * share)
+    async def per_s(side: Tenants, round_index: int) -> float:
+        share = plan.population.tenants // plan.rounds
+        tenants = range(round_index * share, (round_index + 1) * share)
         events = [(each, n) for n in range(_LANE) for each in tenants if not n or not each % _LANE_EVERY]
-        copies = [(each, slot, n) for each, n in events for slot in plan.population.answering(each)]
+        copies = [(each, slot, n) for each, n in events for slot in plan.population.working(each)]
         if side is case:
             inserted = [(f"t-{each}", "order", n) for each, n in events]
             side.ledger.expect(job_at(f"/t-{each}/{slot}", "order", n) for each, slot, n in copies)
@@ -84,7 +84,7 @@ async def deliveries(plan: Plan, case: Tenants, baseline: Tenants) -> list[Compa
         return len(copies) / (side.ledger.last_s - began_s)
 
     await asyncio.gather(case.start(), baseline.start())
-    return [compare_pairs("deliveries", "/s", await run_alternating(case, baseline, plan.turns, per_s))]
+    return [compare_pairs("deliveries", "/s", await run_alternating(case, baseline, plan.rounds, per_s))]
 
 
 async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison]:
@@ -102,30 +102,30 @@ async def backlog(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparis
         assert await side.ledger.until(lambda: side.ledger.arrived > 500), "the backlog does not drain"
         side.replica.signal(signal.SIGSTOP)
 
-    async def p99s_ms(side: Tenants, _turn: int) -> list[float]:
+    async def p99s_ms(side: Tenants, _round_index: int) -> list[float]:
         side.replica.signal(signal.SIGCONT)
-        await asyncio.sleep(_THAWING_S)
+        await asyncio.sleep(_RESUME_S)
         owners = (QUIET, _QUIET_TENANT) if side is case else (QUIET,)
         # End a round early on a fast machine, so that the backlog lasts for all rounds.
-        found = await _p99s_ms(side, owners, plan.turn_s, most_arrivals=plan.backlog // (2 * plan.turns))
+        found = await _p99s_ms(side, owners, plan.round_s, max_arrivals=plan.backlog // (2 * plan.rounds))
         side.replica.signal(signal.SIGSTOP)
         return found
 
     await asyncio.gather(prepare(case, _BUSY_TENANT), prepare(baseline, BUSY))
     before = [side.ledger.awaited for side in (case, baseline)]
-    turns = await run_alternating(case, baseline, plan.turns, p99s_ms)
+    rounds = await run_alternating(case, baseline, plan.rounds, p99s_ms)
     drained = []
     for side, earlier in zip((case, baseline), before, strict=True):
         await side.stop()
         waiting = await _jobs_of_backlog(side, "pending", "blocked")
         drained.append(earlier - side.ledger.awaited)
         assert waiting, "the backlog ran out during the measurement"
-        assert drained[-1] > 0, "the backlog stood still during the measurement"
+        assert drained[-1] > 0, "the backlog made no progress during the measurement"
         side.ledger.excuse(waiting + await _jobs_of_backlog(side, "running"))
-    print(f"  drained meanwhile: {drained[0]} jobs of the tenant, {drained[1]} of the destination", flush=True)
+    print(f"  backlog jobs delivered: {drained[0]} for the tenant, {drained[1]} for the destination", flush=True)
     return [
-        compare_pairs("quiet_tenant_p99", "ms", [(tenant, other) for (_, tenant), (other,) in turns]),
-        compare_pairs("quiet_destination_p99", "ms", [(destination, other) for (destination, _), (other,) in turns]),
+        compare_pairs("quiet_tenant_p99", "ms", [(tenant, other) for (_, tenant), (other,) in rounds]),
+        compare_pairs("quiet_destination_p99", "ms", [(destination, other) for (destination, _), (other,) in rounds]),
     ]
 
 
@@ -135,9 +135,9 @@ async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison
     Throughput would be misleading, because the in-process receivers spend as long on a handshake as the replica does.
     """
 
-    async def ms_a_job(side: Tenants, turn: int) -> float:
-        jobs, pid = plan.hosts // plan.turns, side.replica.process.pid
-        numbers = range(turn * jobs, (turn + 1) * jobs)
+    async def ms_per_job(side: Tenants, round_index: int) -> float:
+        jobs, pid = plan.hosts // plan.rounds, side.replica.process.pid
+        numbers = range(round_index * jobs, (round_index + 1) * jobs)
         if side is case:
             insert, target = EACH_HOST, {"topic": TOPIC}
             side.ledger.expect(job_at(receiver_path(f"host-{n}"), "news") for n in numbers)
@@ -150,7 +150,7 @@ async def hosts(plan: Plan, case: Tenants, baseline: Tenants) -> list[Comparison
         return 1000 * (cpu.process_cpu_s(pid) - before_s) / jobs
 
     await asyncio.gather(case.start(), baseline.start())
-    return [compare_pairs("hosts", "ms", await run_alternating(case, baseline, plan.turns, ms_a_job))]
+    return [compare_pairs("hosts", "ms", await run_alternating(case, baseline, plan.rounds, ms_per_job))]
 
 
 async def waits_ms(
@@ -161,23 +161,23 @@ async def waits_ms(
     After each round of one job per owner, calls `until` with the number of rounds so far, and stops if it returns true.
     """
 
-    def is_over(jobs: int) -> bool:
+    def is_done(jobs: int) -> bool:
         rounds, rest = divmod(jobs, len(owners))
         return not rest and until(rounds)
 
-    committed = await commit_at_rate(side.commit, owners, per_s * len(owners), until=is_over)
+    committed = await commit_at_rate(side.commit, owners, per_s * len(owners), until=is_done)
     waits = [1000 * each for each in (await side.ledger.waits_s(committed, WAIT_TIMEOUT_S)).values()]
     return [waits[number :: len(owners)] for number in range(len(owners))]
 
 
-async def _p99s_ms(side: Tenants, owners: Sequence[str], seconds: float, *, most_arrivals: int) -> list[float]:
+async def _p99s_ms(side: Tenants, owners: Sequence[str], seconds: float, *, max_arrivals: int) -> list[float]:
     """Commits single jobs for each owner, and returns each owner's p99 latency in ms."""
-    enough = side.ledger.arrived + most_arrivals
+    enough = side.ledger.arrived + max_arrivals
 
-    def is_over(rounds: int) -> bool:
+    def is_done(rounds: int) -> bool:
         return rounds >= seconds * _QUIET_PER_S or side.ledger.arrived >= enough
 
-    return [p99(own) for own in await waits_ms(side, owners, _QUIET_PER_S, until=is_over)]
+    return [p99(latencies) for latencies in await waits_ms(side, owners, _QUIET_PER_S, until=is_done)]
 
 
 async def _jobs_of_backlog(side: Tenants, *statuses: str) -> list[Job]:

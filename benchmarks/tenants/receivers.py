@@ -22,7 +22,7 @@ class Receivers:
     contains the settings of additional configured destinations.
     """
 
-    answering: list[str] = field(default_factory=list)
+    working: list[str] = field(default_factory=list)
     hanging: str = ""
     refusing: str = ""
     ledger: TenantLedger = field(default_factory=TenantLedger)
@@ -48,7 +48,7 @@ async def receivers(chain: CertChain | None = None, *, closes: bool = False) -> 
     async with contextlib.AsyncExitStack() as stack:
         for _ in range(_ORIGINS):
             found.hosts_port = await stack.enter_async_context(listening(found.take, context))
-            found.answering.append(_origin(("127.0.0.1", found.hosts_port), "https" if chain else "http"))
+            found.working.append(_origin(("127.0.0.1", found.hosts_port), "https" if chain else "http"))
         silent = await loop.create_server(asyncio.Protocol, "127.0.0.1", 0, backlog=1024)
         stack.callback(silent.close)
         found.hanging = _origin(silent.sockets[0].getsockname())

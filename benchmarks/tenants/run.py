@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 
 from benchmarks.catalog import Figures
-from benchmarks.kit.comparison import HEADING, Comparison, as_figures
+from benchmarks.kit.comparison import HEADING, Comparison, to_results
 from benchmarks.kit.ledger import report_totals
 from benchmarks.kit.tls import CertChain
 from benchmarks.tenants import costs, load
@@ -77,19 +77,19 @@ async def measure(*, length: Length, only: Sequence[str] = PARTS) -> Figures:
         if plain := [name for name in only if name != "hosts"]:
             await _on_shared_hosts(results, sandbox, postgres, plain)
         if "hosts" in only:
-            await _on_hosts_of_their_own(results, sandbox, postgres)
+            await _on_distinct_hosts(results, sandbox, postgres)
     for_hosts = results.peaks_mib.pop("hosts", 0)
     memory = {"memory_mib": round(max(results.peaks_mib.values(), default=0)), "hosts_memory_mib": round(for_hosts)}
     for name, mib in memory.items():
         if mib:
             print(f"{name:22}{mib:10}")
-    return {**asdict(plan.population), **as_figures(results.comparisons), **memory, **report_totals(results.totals)}
+    return {**asdict(plan.population), **to_results(results.comparisons), **memory, **report_totals(results.totals)}
 
 
 async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgres, names: Sequence[str]) -> None:
-    async with receivers() as of_many, receivers() as of_ten, asyncio.TaskGroup() as group:
-        many = await template(sandbox, postgres, "many", results.plan.population, of_many)
-        ten = await template(sandbox, postgres, "ten", TEN_ENDPOINTS, of_ten)
+    async with receivers() as many_receivers, receivers() as ten_receivers, asyncio.TaskGroup() as group:
+        many = await template(sandbox, postgres, "many", results.plan.population, many_receivers)
+        ten = await template(sandbox, postgres, "ten", TEN_ENDPOINTS, ten_receivers)
         # The other parts can run concurrently with `idle`: idle replicas add no noticeable load, and counting their
         # statements does not depend on timing.
         if "idle" in names:
@@ -101,7 +101,7 @@ async def _on_shared_hosts(results: _Results, sandbox: Sandbox, postgres: Postgr
                 await results.add(name, many, ten)
 
 
-async def _on_hosts_of_their_own(results: _Results, sandbox: Sandbox, postgres: Postgres) -> None:
+async def _on_distinct_hosts(results: _Results, sandbox: Sandbox, postgres: Postgres) -> None:
     chain = CertChain.issue(sandbox.path)
     population = Population(tenants=0, solos=1, broken=False, hosts=results.plan.hosts)
     async with receivers(chain) as keeping, receivers(chain, closes=True) as closing:

@@ -19,7 +19,7 @@ from relay.config.endpoints.keyring import Keyring
 from relay.model.endpoints import Credentials, SigningSecret
 from tests.support.endpoints.installation import KEY
 
-EACH = 5
+ENDPOINTS_PER_TENANT = 5
 #: The only topic in the endpoint catalog. No configured destination subscribes to it.
 TOPIC = "order.paid"
 PROBE_CAP_S = 3_600
@@ -63,9 +63,9 @@ class Population:
     broken: bool
     hosts: int = 0
 
-    def answering(self, tenant: int) -> range:
+    def working(self, tenant: int) -> range:
         """Returns the slot numbers of a tenant's working endpoints."""
-        return range(2 if self.broken and tenant % 2 == 0 else 1, EACH + 1)
+        return range(2 if self.broken and tenant % 2 == 0 else 1, ENDPOINTS_PER_TENANT + 1)
 
 
 #: The baseline population, which has ten endpoints.
@@ -99,11 +99,11 @@ async def insert_without_triggers(connection: AsyncConnection, insert: str, **pa
 
 
 def _endpoints(population: Population, receivers: Receivers) -> Iterator[tuple[str, int, str]]:
-    origins = receivers.answering
+    origins = receivers.working
     for number in range(population.tenants):
-        for slot in range(1, EACH + 1):
-            origin = origins[(EACH * number + slot) % len(origins)]
-            if slot not in population.answering(number):
+        for slot in range(1, ENDPOINTS_PER_TENANT + 1):
+            origin = origins[(ENDPOINTS_PER_TENANT * number + slot) % len(origins)]
+            if slot not in population.working(number):
                 origin = receivers.hanging if number % 4 else receivers.refusing
             yield f"t-{number}", slot, origin
     for number in range(population.solos):

@@ -21,14 +21,14 @@ async def run_command(
     retain: Callable[[str], Awaitable[None]] | None = None,
 ) -> None:
     """Dispatches the subcommand. `run` delivers until SIGTERM, and `retain` deletes the rows of delivered jobs."""
-    verb, dsn, *rest = sys.argv[1:]
-    if verb == "prepare":
+    command, dsn, *rest = sys.argv[1:]
+    if command == "prepare":
         await prepare(dsn)
-    elif verb == "put":
+    elif command == "put":
         async with producer(dsn) as put:
             await _put_lines(put)
-    elif verb == "retain":
-        assert retain, "this side keeps nothing"
+    elif command == "retain":
+        assert retain, "this system has no retention step"
         await retain(dsn)
     else:
         await run(dsn, rest[0], int(rest[1]))
