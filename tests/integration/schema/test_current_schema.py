@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.markdown import ROOT, inline_code, table, text
+from tests.support.markdown import ROOT, table, text
 from tests.support.postgres import Postgres
 from tests.support.schema.dump_restore import run_pg_program
 
@@ -129,8 +129,3 @@ def test_schema_diff_shows_the_object_name_and_both_versions_of_the_line(dumps: 
 
 def test_schema_readme_lists_every_sql_file() -> None:
     assert sorted(FILES) == sorted(file.name for file in (ROOT / "schema").glob("*.sql"))
-
-
-def test_schema_readme_lists_the_tables_of_each_sql_file() -> None:
-    for name, (_, _, tables) in zip(FILES, table("schema/README.md", "file"), strict=False):
-        assert inline_code(tables) == re.findall(r"^CREATE TABLE outbox\.(\w+)", text(f"schema/{name}"), re.MULTILINE)

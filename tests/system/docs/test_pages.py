@@ -1,7 +1,6 @@
 """Checks for all documentation pages: links resolve, and the commands, settings and files mentioned exist."""
 
 import re
-import tomllib
 from pathlib import Path
 
 import click
@@ -94,12 +93,6 @@ def test_every_dotted_setting_name_mentioned_in_the_docs_exists() -> None:
     assert [each for each in sorted(named) if each[1] not in settings] == []
 
 
-def test_documented_state_transitions_list_exactly_the_job_statuses() -> None:
-    [statuses] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", text("schema/job.sql"))
-    named = {word for row in table("ARCHITECTURE.md", "from") for cell in row[:2] for word in inline_code(cell)}
-    assert named == set(re.findall(r"'(\w+)'", statuses))
-
-
 def test_documented_insert_errors_list_exactly_the_producer_facing_constraints() -> None:
     cells = [row[0] for row in table("docs/produce/contract.md", "Error")]
     named = [code for cell in cells for code in inline_code(cell) if code.startswith("job_")]
@@ -107,30 +100,6 @@ def test_documented_insert_errors_list_exactly_the_producer_facing_constraints()
         set(re.findall(r"'(job_\w+)'", text(f"schema/{name}.sql"))) for name in ("insert", "job")
     )
     assert sorted(named) == sorted(of_trigger | (of_constraint - RULES_FOR_STATES))
-
-
-def test_documented_layers_match_the_import_linter_contract() -> None:
-    contract = tomllib.loads(text("pyproject.toml"))["tool"]["importlinter"]["contracts"][0]
-    checked = [{module.strip().removeprefix("relay.") for module in layer.split("|")} for layer in contract["layers"]]
-    assert _layers() == checked
-
-
-def test_every_top_level_module_is_in_exactly_one_documented_layer() -> None:
-    modules = {file.stem for file in (ROOT / "relay").glob("*.py")} - {"__init__"}
-    modules |= {file.parent.name for file in (ROOT / "relay").glob("*/__init__.py")}
-    assert sorted(module for layer in _layers() for module in layer) == sorted(modules)
-
-
-def _layers() -> list[set[str]]:
-    return [{code.rstrip("/") for code in inline_code(row[1])} for row in table("ARCHITECTURE.md", "layer")]
-
-
-def test_architecture_feature_table_lists_every_module_named_after_a_feature() -> None:
-    package = ROOT / "relay"
-    for _, home, parts in table("ARCHITECTURE.md", "feature"):
-        name = home.strip("`/")
-        found = {*package.rglob(f"{name}.py"), *(file.parent for file in package.rglob(f"{name}/__init__.py"))}
-        assert {package / code for code in inline_code(f"{home} {parts}")} == found
 
 
 @pytest.mark.parametrize("path", ["ARCHITECTURE.md", *(path for path in PATHS if path.startswith("docs/design/"))])

@@ -4,7 +4,7 @@ import re
 
 from relay.model.finding import LEVELS
 from relay.rules.matching.topics import EVENT_TOPICS
-from tests.support.markdown import inline_code, table, text
+from tests.support.markdown import text
 from tests.system.findings.scenarios import SCENARIOS
 
 RUNBOOK = "docs/operate/runbook.md"
@@ -15,7 +15,8 @@ def test_every_finding_code_has_a_scenario():
 
 
 def test_every_job_status_except_done_has_a_scenario():
-    states = {state for _, to, *_ in table("ARCHITECTURE.md", "from") for state in inline_code(to)}
+    [statuses] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", text("schema/job.sql"))
+    states = set(re.findall(r"'(\w+)'", statuses))
     assert {way.state for way in SCENARIOS.values()} - {None} == states - {"done"}
 
 

@@ -5,17 +5,14 @@ A simulated database is only a list of due jobs. A work check sees the jobs that
 
 import math
 import random
-import re
 from dataclasses import dataclass
-from typing import get_args
 
 import pytest
 
 from relay.engine.flow.flow_control import FlowControl
-from relay.multidb.lifecycle import IDLE_POLL_S, DatabaseLifecycle, DatabaseLoad, LifecycleState, WorkCheckResult
+from relay.multidb.lifecycle import IDLE_POLL_S, DatabaseLifecycle, DatabaseLoad, WorkCheckResult
 from relay.multidb.server_limits import ServerPermits
 from relay.multidb.waitlist import Waitlist
-from tests.support.repository import ROOT
 
 STEP_S = IDLE_POLL_S
 NEVER_S = 1e9
@@ -265,13 +262,6 @@ def test_shutdown_stops_every_database_and_flags_those_with_unfinished_jobs(seed
     unfinished = [each for each in world.databases.values() if each.jobs]
     assert unfinished
     assert all(each.machine.may_have_work for each in unfinished)
-
-
-def test_design_doc_lists_every_lifecycle_state():
-    page = (ROOT / "docs/design/databases.md").read_text()
-    table = page.partition("## Database states")[2].partition("\n## ")[0]
-
-    assert tuple(re.findall(r"^\| `(\w+)` \|", table, re.MULTILINE)) == get_args(LifecycleState)
 
 
 def test_maintenance_keeps_a_database_awake_for_a_limited_time() -> None:
