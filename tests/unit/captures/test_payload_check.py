@@ -302,3 +302,22 @@ def test_documented_configuration_gets_no_warning(page, name, topic, options):
     known = columns(id="number", team="number", number="number", title="string", is_public="boolean")
     table = CapturedTable(replace(CAPTURE, topic=topic, **options), known)
     assert check({"topics": [f"{topic}.*"], "requests": requests}, [table]) == []
+
+
+def filtered_posts(delete_path):
+    return warnings(mirror(notice("/save"), notice(delete_path), filter=ROW_PUBLIC), CHANGE)
+
+
+@pytest.mark.parametrize(
+    "path",
+    ["/_delete_by_query", "/deleteByQuery", "/deleteObjects", "/delete-document", "/deleteDocument",
+     "/documents/delete", "/entities/delete", "/documents:batchDelete", "/delete-document/{entity_id}"],
+)  # fmt: skip
+def test_filter_on_a_mirror_that_only_posts_gets_a_warning(path):
+    [warning] = filtered_posts(path)
+    assert "move the condition to `when`" in warning
+
+
+@pytest.mark.parametrize("path", ["/deleted", "/DELETED", "/deletedPages", "/documents/deleted", "/delete-log/pages"])
+def test_path_that_does_not_end_with_the_verb_is_not_a_delete(path):
+    assert filtered_posts(path) == []

@@ -9,7 +9,7 @@ from relay.model.filter import JsonPath, Junction, Predicate
 from relay.operator.captures.payload_check.evaluation import can_match
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload, derive_payloads
 from relay.rules.matching.topics import matches
-from relay.rules.requests.document_api import is_delete_path, is_document_request
+from relay.rules.requests.document_api import is_delete_path, is_document_delete, is_document_request
 from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, append_path, find_template
 
 
@@ -107,6 +107,8 @@ def is_delete(template: RequestTemplate, destination: Destination) -> bool:
         return True
     if template.body is None or not is_delete_path(template.path):
         return False
+    if is_document_delete(append_path(destination.url, template.path)):
+        return True
     branches = (branch for entry in destination.requests for branch in entry.branches.values())
     return any(is_document_request(each.method, append_path(destination.url, each.path)) for each in branches)
 
