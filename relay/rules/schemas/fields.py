@@ -2,6 +2,7 @@
 
 import json
 from collections import deque
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from relay.rules.schemas.bundle import TopicSchema
@@ -139,6 +140,7 @@ class _Lister:
         # A variant's description does not describe the whole union.
         described = [*levels[:-1], _Parts(shape.parts, []) if shape.unions else parts]
         description = next((text for level in described for text in level.get("description", str)), "")
+        description = "\n".join(filter(None, [description, *_describe_choices(shape)]))
         same_as = place.ancestors.get(structure) if structure else None
         field = Field(entry.path, _describe_type(levels), entry.is_required, description, _values(parts), same_as)
         self._rows[place.position] = place.table, field
@@ -148,6 +150,7 @@ class _Lister:
     def _add_variant(self, entry: _PendingVariant) -> None:
         place, (shape, conditions) = entry.place, entry.alternative
         description = next(iter(_Parts(shape.parts, []).get("description", str)), "")
+        description = "\n".join(filter(None, [description, *_describe_choices(shape)]))
         self._tables[place.position] = Variant(self._tables[place.table].conditions + conditions, description, [])
         self._queue_children(place._replace(table=place.position), entry.prefix, shape, entry.inherited, entry.shared)
 
@@ -185,6 +188,16 @@ class _Lister:
         first, *others = (_expand(each, self._schema).get("description", str) for each in by_variant)
         common = [{"description": text} for text in first if all(text in texts for texts in others)]
         return {"allOf": [{"enum": tags}, declared, *common]}
+
+
+def _describe_choices(shape: Shape) -> Iterator[str]:
+    """Explains each union whose members only require fields, which are optional individually."""
+    for part in shape.parts:
+        for keyword, amount in (("anyOf", "at least"), ("oneOf", "exactly")):
+            members = as_list(part.get(keyword))
+            if members and all(isinstance(m, dict) and m.get("required") and not properties_of(m) for m in members):
+                choices = (" and ".join(map(str, as_list(each["required"]))) for each in members)
+                yield f"Requires {amount} one of: {'; '.join(choices)}."
 
 
 def _field_schema(parts: list[Node], name: str) -> Node:

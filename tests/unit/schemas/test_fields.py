@@ -116,3 +116,10 @@ def test_invalid_keywords_are_tolerated_because_validation_is_optional(value):
     keywords = ("type", "properties", "items", "required", "enum", "anyOf", "allOf", "description", "format")
     keywords += ("oneOf", "discriminator", "nullable", "writeOnly", "title", "components", "$defs")
     assert summary({"properties": {"a": dict.fromkeys(keywords, value)}})[0][0] == "a"
+
+
+@pytest.mark.parametrize(("keyword", "amount"), [("anyOf", "at least"), ("oneOf", "exactly")])
+def test_object_says_which_of_its_optional_fields_it_needs(keyword, amount):
+    choice = {keyword: [{"required": ["email"]}, {"required": ["phone", "country"]}]}
+    schema = {"description": "A contact.", "properties": dict.fromkeys(["email", "phone", "country"], STRING), **choice}
+    assert fields(schema).fields[0].description == f"A contact.\nRequires {amount} one of: email; phone and country."
