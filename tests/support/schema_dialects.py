@@ -95,6 +95,7 @@ _OPEN = _variants(STRING, STRING)
 _SHARED = {"type": "string", "enum": ["card", "transfer"]}
 _LOWERCASE = [_renamed(each, Card="card", Transfer="transfer") for each in PAYMENTS]
 _BASE = record(method=STRING) | _discriminator()
+_LISTING_BASE = _BASE | _discriminator(Card="Card", Transfer="Transfer")
 _SUBTYPES = {
     "Card": {"allOf": [_ref("Payment"), record(last4=STRING)]},
     "Transfer": {"allOf": [_ref("Payment"), record(iban=STRING)]},
@@ -128,7 +129,7 @@ CASES = {
         [each | {"id": "1"} for each in PAYMENTS[0]],
         [CARD, *(each | {"id": "1"} for each in PAYMENTS[1])],
     ),
-    "inheritance": Case(_document(_ref("Payment"), Payment=_BASE, **_SUBTYPES), *PAYMENTS),
+    "inheritance": Case(_document(_ref("Payment"), Payment=_LISTING_BASE, **_SUBTYPES), *PAYMENTS),
     "inheritance with a mapping": Case(
         _document(_ref("Payment"), Payment=_BASE | _discriminator(card="Card", transfer="Transfer"), **_SUBTYPES),
         *_LOWERCASE,
@@ -140,12 +141,17 @@ CASES = {
     ),
     "subtype without a name": Case(_document(_SUBTYPES["Card"], Payment=_BASE), [CARD], [TRANSFER]),
     "two levels of inheritance": Case(
-        _document(_ref("Payment"), Payment=_BASE, **_SUBTYPES, Debit={"allOf": [_ref("Card"), record(pin=STRING)]}),
+        _document(
+            _ref("Payment"),
+            Payment=_BASE | _discriminator(Card="Card", Transfer="Transfer", Debit="Debit"),
+            **_SUBTYPES,
+            Debit={"allOf": [_ref("Card"), record(pin=STRING)]},
+        ),
         [CARD, TRANSFER, CARD | {"method": "Debit", "pin": "1"}],
         [CARD | {"method": "Debit"}],
     ),
     "nullable base": Case(
-        _document(record(a={"allOf": [_ref("Payment")], "nullable": True}), Payment=_BASE, **_SUBTYPES),
+        _document(record(a={"allOf": [_ref("Payment")], "nullable": True}), Payment=_LISTING_BASE, **_SUBTYPES),
         [{"a": None}, *_IN_FIELD[0]],
         _IN_FIELD[1],
     ),
@@ -211,5 +217,47 @@ CASES = {
         TypeAdapter(_Nested).json_schema(),
         [CARD | {"method": "card"}, {"method": "transfer", "iban": "a", "speed": "instant"}],
         [{"method": "transfer", "iban": "a", "speed": "standard"}],
+    ),
+}
+
+_CASH = {"method": "Cash", "till": "1"}
+_NULLABLE = {"nullable": True}
+CASES |= {
+    "base without a mapping": Case(_document(_ref("Payment"), Payment=_BASE, **_SUBTYPES), [{"method": "Cash"}], [{}]),
+    "base and one of its subtypes": Case(
+        _document(record(a=_ref("Payment"), b=_ref("Card")), Payment=_BASE, **_SUBTYPES),
+        [{"a": {"method": "Transfer"}, "b": CARD}],
+        [{"a": {"method": "Transfer"}, "b": CARD | {"method": "Transfer"}}],
+    ),
+    "subtype with an unused subtype": Case(
+        _document(_ref("Card"), Payment=_BASE, **_SUBTYPES, Debit={"allOf": [_ref("Card")]}),
+        [CARD, CARD | {"method": "Debit"}],
+        [{"method": "Card"}],
+    ),
+    **{
+        f"base extended by {name}": Case(
+            _document({"allOf": [_ref("Payment"), _ref("Cash")]}, Payment=base, Cash=cash, **_SUBTYPES), [_CASH], [CARD]
+        )
+        for name, base, cash in [
+            ("a reference", _BASE, record(till=STRING)),
+            ("a reference despite a mapping", _LISTING_BASE, record(till=STRING)),
+            ("a union", _LISTING_BASE, {"oneOf": [record(till=STRING), record(safe=STRING)]}),
+        ]
+    },
+    **{
+        f"oneOf with {name}": Case(
+            _document(record(a={"oneOf": members}), Name=STRING | _NULLABLE), [{"a": None}, {"a": "x"}], [{"a": True}]
+        )
+        for name, members in {
+            "nullable and null": [STRING | _NULLABLE, {"type": "null"}],
+            "a nullable reference and null": [_ref("Name"), {"type": "null"}],
+            "two nullable members": [STRING | _NULLABLE, {"type": "integer"} | _NULLABLE],
+            "a nested nullable member": [{"anyOf": [_ref("Name"), {"type": "integer"}]}, {"type": "null"}],
+        }.items()
+    },
+    "tagged union of nullable variants": Case(
+        _document(record(a=_UNION), **{name: each | _NULLABLE for name, each in _OPEN.items()}),
+        [{"a": None}, *_IN_FIELD[0]],
+        _IN_FIELD[1],
     ),
 }

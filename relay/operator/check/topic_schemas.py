@@ -48,16 +48,23 @@ def _check_example(
     if mismatch is None:
         return None
     # JSON Schema has no discriminator, so an example that violates nothing else is still valid.
-    if _matches_without_discriminators(document, example):
+    if _matches_without_discriminators(document, example, use_modifiers=True):
         return (
             "warning",
             f"matches no variant of the discriminator, at {mismatch}; correct the example or the schema",
         )
+    # Under `not` or `if`, a keyword that allows more values can make the whole schema stricter.
+    if _matches_without_discriminators(document, example, use_modifiers=False):
+        return (
+            "warning",
+            f"matches only if nullable and writeOnly are ignored, at {mismatch}; correct the example or the schema",
+        )
     return "fault", f"does not match the schema at {mismatch}; correct the example or the schema"
 
 
-def _matches_without_discriminators(document: dict[str, Any], example: object) -> bool:
+def _matches_without_discriminators(document: dict[str, Any], example: object, *, use_modifiers: bool) -> bool:
     try:
-        return schema_validation.find_mismatch(bundle("", document, set(), use_discriminators=False), example) is None
+        schema = bundle("", document, set(), use_discriminators=False, use_modifiers=use_modifiers)
+        return schema_validation.find_mismatch(schema, example) is None
     except (ValueError, schema_validation.CannotValidateError):
         return False

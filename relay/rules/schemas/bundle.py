@@ -8,7 +8,6 @@ import contextlib
 import graphlib
 import itertools
 import re
-from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -16,7 +15,7 @@ from urllib.parse import quote, unquote, urljoin
 
 from relay.rules.schemas.discriminators import DiscriminatorResolver, tag_field
 from relay.rules.schemas.drafts import detect_draft, upgrade
-from relay.rules.schemas.portability import convert_nullable, remove_access_modes, separate_fields
+from relay.rules.schemas.portability import allow_null_in_unions, convert_nullable, remove_access_modes, separate_fields
 from relay.rules.schemas.traversal import COMBINATORS, COMPONENTS, as_list, map_subschemas, referenced_name, walk
 
 # Customers see neither comments nor unused definitions, which may describe internal topics.
@@ -46,13 +45,17 @@ def unique_name(text: str, taken: set[str]) -> str:
     return name
 
 
-def bundle(topic: str, schema: dict[str, Any], taken: set[str], *, use_discriminators: bool = True) -> TopicSchema:
-    """Converts `schema`, avoiding the component names in `taken`. Raises ValueError for an unusable `$ref` or draft."""
-    if "openapi" in schema:
-        schema = {key: value for key, value in schema.items() if key not in _DOCUMENT_KEYS}
+def bundle(
+    topic: str, schema: dict[str, Any], taken: set[str], *, use_discriminators: bool = True, use_modifiers: bool = True
+) -> TopicSchema:
+    """Converts `schema`, avoiding the component names in `taken`. Raises ValueError for an unusable `$ref` or draft.
+
+    Without `use_modifiers`, OpenAPI's `nullable` and `writeOnly` have no effect, as in plain JSON Schema.
+    """
     if {"type", "properties", "items", "enum", "const", "$ref", *COMBINATORS}.isdisjoint(schema):
         raise ValueError("describes no payload; write a JSON Schema, such as {type: object, properties: {...}}")
-    result = _Bundler(schema, unique_name(topic, taken), taken).run(use_discriminators=use_discriminators)
+    bundler = _Bundler(schema, unique_name(topic, taken), taken, use_modifiers=use_modifiers)
+    result = bundler.run(use_discriminators=use_discriminators)
     try:
         graph = {name: set(_direct_references(component)) for name, component in result.components.items()}
         graphlib.TopologicalSorter(graph).prepare()
@@ -63,8 +66,9 @@ def bundle(topic: str, schema: dict[str, Any], taken: set[str], *, use_discrimin
 
 
 class _Bundler:
-    def __init__(self, schema: dict[str, Any], root: str, taken: set[str]) -> None:
+    def __init__(self, schema: dict[str, Any], root: str, taken: set[str], *, use_modifiers: bool) -> None:
         self._draft = detect_draft(schema)
+        self._omitted = _OMITTED if use_modifiers else _OMITTED | {"nullable", "writeOnly"}
         self._taken = taken
         self._result = TopicSchema(root, {}, {root: "#"})
         # The schemas that have a URI or an anchor, by (URI, anchor), and the base URI of each schema object.
@@ -80,13 +84,14 @@ class _Bundler:
 
     def run(self, *, use_discriminators: bool) -> TopicSchema:
         components = self._result.components
-        self._convert_pending()
+        while self._pending:
+            schema = self._pending.pop()
+            components[self._names[id(schema)]] = self._convert(schema)
         if use_discriminators and any(map(tag_field, walk(*components.values()))):
-            while self._link_subtypes():
-                self._convert_pending()
             names = {self._names[id(each)]: name for name, each in self._definitions if id(each) in self._names}
-            DiscriminatorResolver(components, names, self._derive_name).run()
+            DiscriminatorResolver(components, names, set(self._find_parents()), self._derive_name).run()
         remove_access_modes(components)
+        allow_null_in_unions(components)
         for node in walk(*components.values()):
             separate_fields(node)
             if not (use_discriminators and tag_field(node)):
@@ -94,26 +99,15 @@ class _Bundler:
         _remove_unused(self._result)
         return self._result
 
-    def _convert_pending(self) -> None:
-        while self._pending:
-            schema = self._pending.pop()
-            self._result.components[self._names[id(schema)]] = self._convert(schema)
-
-    def _link_subtypes(self) -> bool:
-        """Adds the definitions that inherit a discriminator, which selects them without a `$ref`. False if none."""
-        children = defaultdict[int, list[tuple[str, Any]]](list)
-        for name, definition in self._definitions:
+    def _find_parents(self) -> Iterator[str]:
+        """Yields the components that a definition extends, even if that definition is unused and stays private."""
+        for _, definition in self._definitions:
             for member in as_list(definition.get("allOf")):
                 with contextlib.suppress(ValueError):  # an unused definition may be broken
                     if isinstance(member, dict) and "$ref" in member:
                         parent = self._find(member["$ref"], self._bases.get(id(definition), self._root_base))
-                        children[id(parent)].append((name, definition))
-        stack = [key for key, name in self._names.items() if tag_field(self._result.components[name])]
-        while stack:
-            for name, definition in children.pop(stack.pop(), []):
-                self._add(definition, name, self._definition_links[name], self._root_base)
-                stack.append(id(definition))
-        return bool(self._pending)
+                        if id(parent) in self._names:
+                            yield self._names[id(parent)]
 
     def _derive_name(self, component: str, suffix: str) -> str:
         name = unique_name(f"{component} {suffix}", self._taken)
@@ -139,7 +133,8 @@ class _Bundler:
             return schema
         if keywords := schema.keys() & {"$dynamicRef", "$recursiveRef"}:
             raise ValueError(f"{min(keywords)} is not supported; use $ref")
-        kept = {key: value for key, value in upgrade(schema, self._draft).items() if key not in _OMITTED}
+        omitted = self._omitted | _DOCUMENT_KEYS if "openapi" in schema else self._omitted
+        kept = {key: value for key, value in upgrade(schema, self._draft).items() if key not in omitted}
         result, base = map_subschemas(kept, self._convert), self._bases[id(schema)]
         if "$ref" in result:
             result["$ref"] = self._link(result["$ref"], base)

@@ -43,15 +43,21 @@ def tag_field(node: Any) -> str:
 class DiscriminatorResolver:
     """Changes `components` in place.
 
-    `original_names` has the names that the components had as definitions. `derive_name` takes a component's name and a
-    suffix, and returns the name for a new component.
+    `original_names` has the names that the components had as definitions. `parents` are the components that have
+    subtypes, including unused subtypes, which are not components. `derive_name` takes a component's name and a suffix,
+    and returns the name for a new component.
     """
 
     def __init__(
-        self, components: dict[str, Any], original_names: Mapping[str, str], derive_name: Callable[[str, str], str]
+        self,
+        components: dict[str, Any],
+        original_names: Mapping[str, str],
+        parents: set[str],
+        derive_name: Callable[[str, str], str],
     ) -> None:
         self._components = components
         self._original_names = dict(original_names)
+        self._parents = parents
         self._derive_name = derive_name
 
     def run(self) -> None:
@@ -79,6 +85,12 @@ class DiscriminatorResolver:
         mapping = {tag: name for node in family.values() for tag, name in _mapping(node).items()}
         for node in family.values():
             node.pop("discriminator", None)
+        listed = [referenced_name(each) for node in family.values() for each in _members(node, *UNIONS)]
+        if not mapping and family.keys().isdisjoint(listed):
+            # Nothing lists the subtypes, so a parent must also accept the tags of those that are not exported.
+            parents = self._parents | children.keys()
+            self._tag_components([name for name in subtypes if name not in parents], field)
+            return
         concrete = self._extract_bases([name for name in family if name in children], family)
         if base not in mapping.values() and base not in members:
             del concrete[base]
@@ -100,6 +112,10 @@ class DiscriminatorResolver:
                 "discriminator": {"propertyName": field, "mapping": mapping},
             }
 
+    def _tag_components(self, names: list[str], field: str) -> None:
+        for variant in filter(self._lacks_tags, self._find_tags(_links(*names), field, {})):
+            _write_tags(self._components[referenced_name(variant.node)], variant)
+
     def _extract_bases(self, parents: list[str], family: dict[str, Node]) -> dict[str, str]:
         """Moves each parent's fields to a new component. Returns the component for each type without its subtypes."""
         concrete, bases = {name: name for name in family}, dict[str, str]()
@@ -114,7 +130,9 @@ class DiscriminatorResolver:
         subtypes = {id(node) for node in family.values()}
         for node in walk(*self._components.values()):
             # An `allOf` that adds no fields only annotates the reference, which still stands for any subtype.
-            if id(node) in subtypes or any(map(properties_of, collect_parts(node, {}))):
+            # The parents are not components at this point, so their own fields do not count.
+            parts = collect_parts(node, self._components) if "allOf" in node else []
+            if id(node) in subtypes or any(properties_of(part) or _members(part, *UNIONS) for part in parts):
                 for member in _members(node, "allOf"):
                     if referenced_name(member) in bases:
                         member["$ref"] = COMPONENTS + bases[referenced_name(member)]

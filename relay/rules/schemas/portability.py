@@ -4,21 +4,53 @@ from collections.abc import Iterator
 from typing import Any
 
 from relay.rules.schemas.drafts import ANNOTATIONS
-from relay.rules.schemas.traversal import COMBINATORS, Node, as_list, collect_parts, properties_of, walk
+from relay.rules.schemas.traversal import COMBINATORS, UNIONS, Node, as_list, collect_parts, properties_of, walk
 
 
 def convert_nullable(node: Node) -> Node:
-    """Replaces OpenAPI 3.0's `nullable`, which validators ignore, with the type `null`."""
+    """Adds the type `null` for OpenAPI 3.0's `nullable`, which validators ignore.
+
+    `nullable: true` remains as a marker until `allow_null_in_unions` removes it.
+    """
     result = {key: value for key, value in node.items() if key != "nullable"}
     if node.get("nullable") is not True:
         return result
     if not result.keys().isdisjoint({"$ref", "const", *COMBINATORS}):
         annotations = {key: result.pop(key) for key in node if key in ANNOTATIONS}
-        return {**annotations, "anyOf": [result, {"type": "null"}]}
+        return {**annotations, "anyOf": [result, {"type": "null"}], "nullable": True}
     for key, null in (("type", "null"), ("enum", None)):
         if result.get(key) and null not in as_list(result[key]):
             result[key] = [*as_list(result[key]), null]
-    return result
+    return result | {"nullable": True}
+
+
+def allow_null_in_unions(components: dict[str, Any]) -> None:
+    """Makes a `oneOf` with a `nullable` member accept null, which it rejects if null also matches another member."""
+    nodes = list(walk(*components.values()))
+    for node in nodes if any("nullable" in node for node in nodes) else ():
+        members = [each for each in as_list(node.get("oneOf")) if _types_allow_null(collect_parts(each, components))]
+        if len(members) > 1 and _has_nullable(members, components):
+            union = {key: node.pop(key) for key in ("oneOf", "discriminator") if key in node}
+            choice = {"anyOf": [union, {"type": "null"}]}
+            node.update({"allOf": [*as_list(node.get("allOf")), choice]} if "anyOf" in node else choice)
+    for node in nodes:
+        node.pop("nullable", None)
+
+
+def _types_allow_null(parts: list[Node]) -> bool:
+    return all("null" in as_list(part.get("type", "null")) for part in parts)
+
+
+def _has_nullable(members: list[Any], components: dict[str, Any]) -> bool:
+    """Whether one of a union's `members`, or a member of a nested union, accepts null because of `nullable`."""
+    seen, stack = set[int](), list(members)
+    while stack:
+        if id(member := stack.pop()) not in seen and _types_allow_null(parts := collect_parts(member, components)):
+            if any("nullable" in part for part in parts):
+                return True
+            seen.add(id(member))
+            stack += [each for part in parts for key in UNIONS for each in as_list(part.get(key))]
+    return False
 
 
 def separate_fields(node: Node) -> None:

@@ -112,3 +112,25 @@ def test_rest_of_an_openapi_document_is_not_exported():
 def test_comments_and_unused_definitions_are_not_exported():
     document = export({"a": {"type": "object", "$comment": "internal", "$defs": {"internal": INTEGER}}})
     assert "internal" not in json.dumps(document).lower()
+
+
+@pytest.mark.parametrize("case", ["base without a mapping", "base and one of its subtypes"])
+def test_subtype_that_the_schema_does_not_name_is_not_exported(case):
+    assert "iban" not in json.dumps(export({"a": DIALECTS[case].schema}))
+
+
+@pytest.mark.parametrize("section", ["paths", "webhooks"])
+def test_reference_into_an_openapi_document_exports_only_its_target(section):
+    operations = {"/orders": {"schema": INTEGER, "summary": "internal"}, "/internal": {}}
+    document = export({"a": {"openapi": "3.1.0", section: operations, "$ref": f"#/{section}/~1orders/schema"}})
+    assert [accepts(document, "a", each) for each in (1, "")] == [True, False]
+    assert "internal" not in json.dumps(document)
+
+
+def test_one_of_with_nullable_members_still_rejects_other_values_that_match_twice():
+    document = export({"a": {"oneOf": [{"type": kind, "nullable": True} for kind in ("integer", "number")]}})
+    assert [accepts(document, "a", each) for each in (None, 1.5, 1)] == [True, True, False]
+
+
+def test_one_of_without_nullable_keeps_its_standard_meaning():
+    assert not accepts(export({"a": {"oneOf": [{"type": ["string", "null"]}, {"type": "null"}]}}), "a", None)

@@ -25,7 +25,7 @@ def configuration(**entry):
 @pytest.fixture
 def check(loaded):  # noqa: F811
     def run(**entry):
-        return [(each.level, each.sentence) for each in check_topic_schemas(loaded(configuration(**entry)))]
+        return [(each.level, each.message) for each in check_topic_schemas(loaded(configuration(**entry)))]
 
     return run
 
@@ -196,11 +196,27 @@ def test_example_that_violates_only_the_discriminator_is_a_warning(check):
 
 
 def test_broken_subtype_that_nothing_refers_to_is_only_a_warning(check):
-    base = {"type": "object", "discriminator": {"propertyName": "by"}}
-    definitions = {"Base": base, "Broken": {"allOf": [{"$ref": "#/$defs/Base"}, {"$ref": "other.json"}]}}
+    base = {"type": "object", "discriminator": {"propertyName": "by", "mapping": {"a": "Broken"}}}
+    definitions = {"Base": base, "Broken": {"allOf": [{"$ref": "#/$defs/Base"}, {"type": "file"}]}}
     [(level, message)] = check(schema={"$ref": "#/$defs/Base", "$defs": definitions}, example={})
     assert (level, "the discriminator is ignored" in message) == ("warning", True)
 
 
 def test_check_is_silent_without_schemas(check):
     assert check(example={}) == []
+
+
+def test_broken_subtype_that_the_schema_does_not_name_is_ignored(check):
+    base = {"type": "object", "discriminator": {"propertyName": "by"}}
+    definitions = {"Base": base, "Broken": {"allOf": [{"$ref": "#/$defs/Base"}, {"$ref": "other.json"}]}}
+    [(level, _)] = check(schema={"$ref": "#/$defs/Base", "$defs": definitions}, example={})
+    assert level == "ok"
+
+
+@pytest.mark.parametrize(
+    "condition", [lambda test: {"not": test}, lambda test: {"if": test, "then": False}], ids=["not", "if"]
+)
+def test_example_that_fails_only_because_of_nullable_is_a_warning(check, condition):
+    schema = {"properties": {"a": condition({"type": "string", "nullable": True})}}
+    [(level, message)] = check(schema=schema, example={"a": None})
+    assert (level, "nullable" in message) == ("warning", True)
