@@ -17,7 +17,7 @@ INSERT INTO orders (status) VALUES ('paid') RETURNING id
 """
 JOB = """
 INSERT INTO outbox.job (tenant, topic, entity_key, payload, traceparent)
-VALUES (%(tenant)s, 'order.paid', 'order-' || %(id)s::text, json_build_object('order_id', %(id)s::bigint),
+VALUES (%(tenant)s, 'order.paid', 'orders:' || %(id)s::text, json_build_object('order_id', %(id)s::bigint),
         %(traceparent)s)
 """
 

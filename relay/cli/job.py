@@ -148,7 +148,7 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
     database.
 
     \b
-    Example: relay job list --tenant acme --entity acme/order-42
+    Example: relay job list --tenant acme --entity orders:42
     Example: relay job list --destination billing --since 2h --json | jq .id
     """
     status, payload, sort = options.pop("status"), options.pop("payload"), options.pop("sort")
@@ -330,7 +330,7 @@ async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> 
     Rejected jobs count toward --limit, and so do erased jobs, which still match --idempotency-key. Timers do not count.
 
     \b
-    Example: relay job erase --entity customer-42 --why "request 17" --dry-run
+    Example: relay job erase --entity customers:42 --why "request 17" --dry-run
     """
     if bool(options["ids"]) + sum(options[name] is not None for name in ("entity_key", "idempotency_key")) != 1:
         raise click.UsageError("pass IDs, --entity or --idempotency-key")

@@ -72,7 +72,7 @@ async def list_(context: click.Context, /, *, limit: int, as_json: bool, **filte
     per database.
 
     \b
-    Example: relay timer list --topic order.reminder --name order-42
+    Example: relay timer list --topic order.reminder --name orders:42
     """
 
     async def read(db_settings: Settings) -> ListResult[Timer]:
@@ -98,7 +98,7 @@ async def cancel(
     it becomes a job, which you can cancel with `relay job cancel`.
 
     \b
-    Example: relay timer cancel --topic order.reminder --name order-42 --why "paid by phone"
+    Example: relay timer cancel --topic order.reminder --name orders:42 --why "paid by phone"
     """
     selection = TimerSelection(**filters)
     if selection == TimerSelection():

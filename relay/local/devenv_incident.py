@@ -26,7 +26,7 @@ from relay.local.sandbox import Sandbox, log_tail
 
 #: How long the billing receiver fails, starting from the first `order.paid` request.
 OUTAGE_S = 90.0
-ENTITY = "order-42"
+ENTITY = "orders:42"
 _START_TIMEOUT_S = 60.0
 _TOPICS = {"billing": ["order.*", "ticket.*"], "search": ["order.*"], "shipping": ["order.paid"]}
 _ERROR_BODY = b'{"error": "the table of payments is locked"}'
@@ -136,4 +136,4 @@ def _run_shop(dsn: str, stop: threading.Event) -> None:
         for at_s, order, topic in events:
             if stop.wait(began_s + at_s - time.monotonic()):
                 return
-            connection.execute(_INSERT, (topic, f"order-{order}", json.dumps({"order_id": order})))
+            connection.execute(_INSERT, (topic, f"orders:{order}", json.dumps({"order_id": order})))

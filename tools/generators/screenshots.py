@@ -34,6 +34,12 @@ INSERT INTO outbox.traffic (step, at, destination, backlog)
 SELECT 'minute', date_trunc('minute', now()) - ago * interval '1 min', 'shipping', 12 FROM generate_series(0, 8) ago;
 UPDATE outbox.job SET created_at = now() - interval '9 min' WHERE status = 'blocked';
 """
+# The test data has its own entity keys. The pictures show the spelling that the manual uses.
+_MANUAL_KEYS = """
+UPDATE outbox.job SET entity_key = replace(entity_key, 'order-', 'orders:');
+UPDATE outbox.timer SET entity_key = replace(entity_key, 'order-', 'orders:'),
+                        name = replace(name, 'order-', 'orders:');
+"""
 _SAMPLE = "INSERT INTO outbox.sample (latest, taken_at, taken_by, gauges) VALUES (true, now(), '', '[]')"
 
 
@@ -44,7 +50,7 @@ async def _dashboard(dsn: str, *statements: str) -> AsyncIterator[tuple[str, See
     async with connected(dsn) as connection, keep_replicas_alive(dsn):
         seeded = await seed(connection)
         await record_traffic(connection)
-        for statement in statements:
+        for statement in (_MANUAL_KEYS, *statements):
             await connection.execute(statement.encode())
         async with site(dsn) as dashboard:
             yield dashboard.origin, seeded
@@ -73,6 +79,7 @@ async def _incident(path: str, height: int, chromium: Browser, dsn: str, *, dark
     ):
         dashboard.destinations["billing"] = Destination("billing", "https://billing.example/orders")
         await record_incident(connection, repaired=False, others=30)
+        await connection.execute(_MANUAL_KEYS)
         await record_traffic(connection)
         await connection.execute(
             "UPDATE outbox.traffic SET delivered = 1, failed = 48 WHERE at > now() - interval '6 min'"
@@ -90,7 +97,8 @@ async def _entity(chromium: Browser, dsn: str) -> bytes:
         dashboard_window(chromium, dashboard.origin) as page,
     ):
         await record_incident(connection, repaired=True)
-        await page.goto("/admin/entity?key=order-42")
+        await connection.execute(_MANUAL_KEYS)
+        await page.goto("/admin/entity?key=orders:42")
         picture = await page.get_by_role("figure", name="Timeline").bounding_box()
         assert picture is not None
         await page.set_viewport_size({"width": 1280, "height": round(picture["y"] + picture["height"]) + 20})
@@ -105,6 +113,7 @@ async def _endpoint(chromium: Browser, dsn: str) -> bytes:
         portal_with_history(TenantScope(database, POLICY, "acme", "Ada"), connection) as history,
         portal_window(chromium) as page,
     ):
+        await connection.execute(_MANUAL_KEYS)
         home = await enter_portal(page, await history.link())
         await page.goto(f"{home}/endpoints/{history.endpoint}")
         return await page.screenshot(full_page=True)

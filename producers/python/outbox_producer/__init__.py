@@ -7,7 +7,7 @@ notifies the relay over HTTP after a commit, for databases that the relay discon
 
     with connection.transaction():
         connection.execute("UPDATE orders SET status = 'paid' WHERE id = %s", (42,))
-        job = outbox.Job("order.paid", '{"order_id": 42}', entity_key="order-42")
+        job = outbox.Job("order.paid", '{"order_id": 42}', entity_key="orders:42")
         connection.execute(*outbox.psycopg(job))
 """
 

@@ -106,7 +106,7 @@ def test_documented_trigger_keeps_event_order_when_another_trigger_updates_the_r
     run(shop, "recipe", OWN_TRIGGERS)
     shop.owner.execute("UPDATE orders SET status = 'paid'")
     lanes = shop.lanes()
-    for order in ("order-1", "order-2"):
+    for order in ("orders:1", "orders:2"):
         assert [topic for topic, key in lanes if key == order] == ["order.paid", "order.shipped"]
 
 
@@ -120,7 +120,7 @@ def test_documented_trigger_emits_one_delete_and_one_create_for_a_partition_move
         INSERT INTO orders VALUES (1, 'new')""")
     run(shop, "recipe", OWN_TRIGGERS)
     shop.owner.execute("UPDATE orders SET status = 'paid'")
-    assert shop.lanes() == [("order.deleted", "order-1"), ("order.created", "order-1")]
+    assert shop.lanes() == [("order.deleted", "orders:1"), ("order.created", "orders:1")]
 
 
 def test_documented_alembic_migration_starts_and_stops_the_capture(new_shop: Shop) -> None:

@@ -22,7 +22,7 @@ async def test_producer_can_run_the_documented_insert_example(connection: Connec
     await producer.execute("CREATE TEMP TABLE orders (id int, status text)")
     await producer.execute(snippet("docs/produce/README.md", "event").encode())
     assert await rows(connection, "SELECT topic, entity_key, status FROM outbox.job") == [
-        ("order.paid", "order-42", "unrouted")
+        ("order.paid", "orders:42", "unrouted")
     ]
 
 

@@ -43,7 +43,7 @@ def assert_sends_events(shop: Shop, status: str = "status") -> None:
         UPDATE orders SET {status} = 'paid';
         DELETE FROM orders WHERE id = 3""")  # noqa: S608
     assert [(each.topic, each.entity_key, each.payload) for each in shop.events()] == [
-        (f"order.{event}", "order-3", {"order_id": 3, "status": value})
+        (f"order.{event}", "orders:3", {"order_id": 3, "status": value})
         for event, value in (("created", "new"), ("paid", "paid"), ("deleted", "paid"))
     ]
 
@@ -94,7 +94,7 @@ def test_documented_column_rename_keeps_the_events_unchanged(shop: Shop, table: 
 def test_table_with_custom_triggers_can_be_renamed(shop: Shop) -> None:
     install(shop)
     shop.owner.execute("ALTER TABLE orders RENAME TO sales; DELETE FROM sales")
-    assert shop.lanes() == [("order.deleted", "order-1")]
+    assert shop.lanes() == [("order.deleted", "orders:1")]
 
 
 def test_table_with_custom_triggers_can_be_dropped_without_cascade(shop: Shop) -> None:
@@ -107,7 +107,7 @@ def test_writer_needs_no_outbox_privileges_if_the_trigger_is_security_definer(sh
     recipe = recipe.replace("SET search_path FROM CURRENT", "SECURITY DEFINER SET search_path = pg_catalog, pg_temp")
     shop.owner.execute(recipe)
     shop.writer.execute("INSERT INTO orders VALUES (1, 'new'); UPDATE orders SET status = 'paid'")
-    assert shop.lanes() == [("order.created", "order-1"), ("order.paid", "order-1")]
+    assert shop.lanes() == [("order.created", "orders:1"), ("order.paid", "orders:1")]
 
 
 def test_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop) -> None:
@@ -115,7 +115,7 @@ def test_documented_bulk_update_works_with_a_deferred_foreign_key(shop: Shop) ->
     shop.owner.execute("ALTER TABLE orders ADD parent int REFERENCES orders DEFERRABLE INITIALLY DEFERRED")
     shop.owner.execute(snippet(PAGE, "disable").replace("lower(status)", "'old', parent = id"))
     shop.owner.execute("UPDATE orders SET status = 'new'")
-    assert shop.lanes() == [("order.new", "order-1")]
+    assert shop.lanes() == [("order.new", "orders:1")]
 
 
 @pytest.mark.long

@@ -14,8 +14,8 @@ CONTRACT = "docs/produce/contract.md"
 TRIGGERS = "docs/produce/triggers.md"
 
 ENQUEUE = "SELECT outbox.enqueue_ordered('account.changed', %s, '{}')"
-SCHEDULE = "SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')"
-UNSCHEDULE = "SELECT outbox.unschedule('order.reminder', 'order-42')"
+SCHEDULE = "SELECT outbox.schedule('order.reminder', 'orders:42', now(), '{}')"
+UNSCHEDULE = "SELECT outbox.unschedule('order.reminder', 'orders:42')"
 FIRE = "SELECT outbox.fire_due_timers()"
 COUNT = "SELECT count_jobs(now() - interval '1 hour')"
 

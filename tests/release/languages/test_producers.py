@@ -113,7 +113,7 @@ def test_jpa_example_inserts_a_job(shop_owner: str, tmp_path: Path, variant: str
     if variant == "flush":
         method = method.replace(JPA_LOCK, "").replace("jdbcTemplate.", "entityManager.flush(); jdbcTemplate.")
     run_jpa(shop_owner, tmp_path, method)
-    assert {job[1:4] for job in jobs(shop_owner)} == {("order.paid", "order-42", '{"order_id": 42}')}
+    assert {job[1:4] for job in jobs(shop_owner)} == {("order.paid", "orders:42", '{"order_id": 42}')}
 
 
 def test_strict_mode_rejects_jpa_without_a_lock_or_flush(shop_owner: str, tmp_path: Path) -> None:

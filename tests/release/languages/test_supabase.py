@@ -64,7 +64,7 @@ def test_capture_sends_the_listed_columns_of_a_row_that_a_user_changes(owner: st
 def test_service_role_sends_an_event_with_the_function(owner: str) -> None:
     execute(owner, FUNCTION)
     request(owner, "service_role", PAY)
-    assert [job[1:4] for job in jobs(owner)] == [("order.paid", "order-42", '{"order_id" : 42}')]
+    assert [job[1:4] for job in jobs(owner)] == [("order.paid", "orders:42", '{"order_id" : 42}')]
 
 
 def test_function_sends_no_event_for_a_missing_order(owner: str) -> None:

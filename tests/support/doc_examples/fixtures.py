@@ -20,7 +20,7 @@ CREATE FUNCTION public.assert_locked() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF NEW.topic <> 'order.deleted' AND NOT EXISTS (
         SELECT FROM shop.orders o
-         WHERE 'order-' || o.id = NEW.entity_key
+         WHERE 'orders:' || o.id = NEW.entity_key
            AND (pg_xact_status(o.xmin::text::xid8) = 'in progress'
                 OR o.xmax <> '0' AND pg_xact_status(o.xmax::text::xid8) = 'in progress')
     ) THEN

@@ -36,7 +36,7 @@ def assert_paid(owner: str, job_id: object, *, compact: bool = False) -> None:
 def assert_created(owner: str, *, compact: bool = False) -> None:
     """Asserts that the jobs of the paid order are followed by the jobs of the batch of new orders, in order."""
     created = [
-        (destination, "order.created", f"order-{order}", _payload(f'{{"order_id": {order}}}', compact=compact), None)
+        (destination, "order.created", f"orders:{order}", _payload(f'{{"order_id": {order}}}', compact=compact), None)
         for order in CREATED
         for destination in ("billing", "search")
     ]
@@ -48,7 +48,7 @@ def assert_created(owner: str, *, compact: bool = False) -> None:
 
 def _paid(*, compact: bool) -> list[TupleRow]:
     payload = _payload('{"order_id": 42, "total": "19.99"}', compact=compact)
-    return [(name, "order.paid", "order-42", payload, TRACEPARENT) for name in ("billing", "search")]
+    return [(name, "order.paid", "orders:42", payload, TRACEPARENT) for name in ("billing", "search")]
 
 
 def _payload(text: str, *, compact: bool) -> str:

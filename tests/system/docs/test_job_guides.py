@@ -20,7 +20,7 @@ async def session(installation, connection, receiver):
 
 
 async def test_documented_commands_find_a_failing_job_pause_delivery_and_retry_the_job(session):
-    await session.fail(await session.insert("order-42", -1))
+    await session.fail(await session.insert("orders:42", -1))
     listed, shown = await session.follow(JOBS, "find")
     assert ("4711" in listed, "422 Unprocessable" in shown) == (True, True)
     await session.follow(JOBS, "pause")
@@ -42,9 +42,9 @@ async def test_documented_commands_cancel_pending_and_unrouted_jobs(session):
 
 
 async def test_documented_commands_list_and_cancel_a_timer(session):
-    await session.connection.execute("SELECT outbox.schedule('order.reminder', 'order-42', now() + '3 d', '{}')")
+    await session.connection.execute("SELECT outbox.schedule('order.reminder', 'orders:42', now() + '3 d', '{}')")
     listed, cancelled = await session.follow(JOBS, "timers")
-    assert ("order-42" in listed, cancelled) == (True, "1 matched: 1 cancelled\n")
+    assert ("orders:42" in listed, cancelled) == (True, "1 matched: 1 cancelled\n")
 
 
 async def test_documented_commands_route_an_unrouted_job_to_a_new_subscription(session):
@@ -56,7 +56,7 @@ async def test_documented_commands_route_an_unrouted_job_to_a_new_subscription(s
 
 
 async def test_documented_commands_replay_and_erase_a_delivered_job(session):
-    await session.insert("customer-42")
+    await session.insert("customers:42")
     await session.reach("done")
     await session.follow(REPLAY, "replay")
     first, second = await session.receiver.wait_for(2)
@@ -67,8 +67,8 @@ async def test_documented_commands_replay_and_erase_a_delivered_job(session):
 
 
 async def test_documented_commands_explain_discard_and_redrive_dead_letters(session):
-    refused = await session.insert("order-42", -1), await session.insert("order-43", -1)
-    await session.insert("order-42")
+    refused = await session.insert("orders:42", -1), await session.insert("orders:43", -1)
+    await session.insert("orders:42")
     await session.fail(*refused, attempts=12)
     await session.reach("dead", "dead", "blocked")
     assert ["422 Unprocessable" in each for each in await session.follow(DEAD, "why")] == [True] * 3

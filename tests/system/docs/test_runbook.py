@@ -79,7 +79,7 @@ async def test_runbook_symptom_commands_print_their_documented_output(session):
     await session.type("relay migrate")
     session.receiver.responder = status(503)
     await session.start(endpoints=endpoints)
-    stuck, _ = await session.insert("order-42"), await session.insert("order-42")
+    stuck, _ = await session.insert("orders:42"), await session.insert("orders:42")
     await session.insert(topic="invoice.sent")
     await session.connection.execute("SELECT outbox.add_endpoint('acme', %s)", [session.receiver.url()])
     await session.fail(stuck)
@@ -125,7 +125,7 @@ async def test_runbook_diagnoses_and_fixes_a_hanging_receiver(session):
 async def test_runbook_unblocks_an_entity_by_canceling_a_job_that_keeps_getting_400(session):
     session.receiver.responder = reject_negative(400)
     await session.start()
-    refused, _ = await session.insert("order-42", -1), await session.insert("order-42")
+    refused, _ = await session.insert("orders:42", -1), await session.insert("orders:42")
     await session.fail(refused)
     await session.reach("pending", "blocked")
     await diagnose(session, "entity")

@@ -96,7 +96,7 @@ class Shop:
         finally:
             await self.connection.execute("RESET ROLE")
 
-    async def insert(self, entity: str = "order-42", max_attempts: int | None = None) -> int:
+    async def insert(self, entity: str = "orders:42", max_attempts: int | None = None) -> int:
         return await value(self.connection, INSERT, entity, max_attempts)
 
     async def failed(self, job: int) -> None:
@@ -161,7 +161,7 @@ async def test_rerunning_the_release_commands_changes_nothing(shop: Shop) -> Non
 async def test_event_arrives_with_its_entity_key_and_unchanged_payload(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "event"))
     [arrival] = await shop.delivered()
-    assert (arrival.headers["Relay-Entity-Key"], arrival.body) == ("order-42", b'{"order_id": 42, "total": "19.99"}')
+    assert (arrival.headers["Relay-Entity-Key"], arrival.body) == ("orders:42", b'{"order_id": 42, "total": "19.99"}')
 
 
 async def test_event_with_an_explicit_destination_needs_no_subscription(shop: Shop) -> None:
@@ -294,7 +294,7 @@ async def test_job_rejected_with_422_is_not_dead_and_canceling_it_unblocks_its_e
 
     shop.receiver.responder = reject_one
     search, cancel = snippet(OPERATE, "cancel").splitlines()
-    assert "order-42" in await shop.type(search)
+    assert "orders:42" in await shop.type(search)
     await shop.type(cancel, bad)
     assert [each.sequence for each in await shop.delivered()] == [behind]
 
@@ -305,7 +305,7 @@ async def test_dead_letter_appears_in_status_and_is_redriven_before_the_jobs_it_
     await shop.failed(dead)
     assert "dead_letters" in await shop.type(snippet(OPERATE, "status"))
     shop.receiver.responder = accept
-    assert "order-42" in await shop.type(snippet(OPERATE, "redrive"))
+    assert "orders:42" in await shop.type(snippet(OPERATE, "redrive"))
     assert [each.sequence for each in await shop.delivered()] == [dead, behind]
 
 

@@ -184,7 +184,7 @@ async def test_one_trace_covers_the_producer_both_attempts_and_the_receiver(host
 
         def of_order_7(name: str) -> list[Span]:
             traces = {
-                each.trace_id for each in collector.spans if each.attributes.get("outbox.entity_key") == "order-7"
+                each.trace_id for each in collector.spans if each.attributes.get("outbox.entity_key") == "orders:7"
             }
             return [each for each in collector.named(name) if each.trace_id in traces]
 

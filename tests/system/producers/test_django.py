@@ -127,7 +127,7 @@ def test_rollback_of_a_nested_atomic_block_discards_the_order_change_and_its_job
         assert page["Order"].objects.get(pk=42).status == "new"
     finally:
         connections.close_all()
-    assert {job[2] for job in jobs(shop_owner)} == {f"order-{CREATED[0]}"}
+    assert {job[2] for job in jobs(shop_owner)} == {f"orders:{CREATED[0]}"}
 
 
 async def test_django_migration_example_installs_the_schema(fresh: str, tmp_path: Path) -> None:

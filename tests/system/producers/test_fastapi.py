@@ -29,7 +29,7 @@ async def test_failed_commit_returns_500_only_with_a_function_scoped_dependency(
     page["engine"].dispose()
     assert (paid.status_code, paid.json()) == (200, 1)
     assert refused.status_code == status
-    assert {job[2] for job in jobs(shop_owner)} == {"order-42"}
+    assert {job[2] for job in jobs(shop_owner)} == {"orders:42"}
 
 
 async def test_fastapi_example_sets_the_tenant_to_the_orders_customer(

@@ -226,7 +226,7 @@ def test_example_in_the_docstring_runs(shop: str, shop_owner: str) -> None:
             "\n".join(line.removeprefix("    ") for line in example.splitlines()),
             {"connection": connection},
         )
-    assert [job[1:4] for job in jobs(shop_owner)] == [("order.paid", "order-42", '{"order_id": 42}')] * 2
+    assert [job[1:4] for job in jobs(shop_owner)] == [("order.paid", "orders:42", '{"order_id": 42}')] * 2
 
 
 async def test_documented_python_examples_insert_jobs(shop: str, shop_owner: str, async_connection: Any) -> None:

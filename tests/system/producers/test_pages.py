@@ -131,8 +131,8 @@ def test_sqlalchemy_after_flush_listener_inserts_jobs_for_new_and_changed_orders
         orm["event"].remove(Session, "after_flush", orm["announce"])
         engine.dispose()
     assert [(job[1], job[2], job[3]) for job in jobs(shop_owner) if job[0] == "billing"] == [
-        *(("order.created", f"order-{order}", f'{{"order_id": {order}}}') for order in CREATED),
-        ("order.changed", "order-42", '{"order_id": 42}'),
+        *(("order.created", f"orders:{order}", f'{{"order_id": {order}}}') for order in CREATED),
+        ("order.changed", "orders:42", '{"order_id": 42}'),
     ]
 
 
@@ -149,9 +149,9 @@ def test_trigger_example_inserts_a_job_for_each_committed_change(shop: str, shop
     done = psql(shop, trigger + changes.replace("TRACEPARENT", TRACEPARENT))
     assert COMMIT_ERROR in done.stderr
     assert [job[1:] for job in jobs(shop_owner) if job[0] == "search"] == [
-        ("order.paid", "order-42", '{"order_id" : 42, "status" : "paid"}', TRACEPARENT),
-        ("order.created", "order-1001", '{"order_id" : 1001, "status" : "new"}', None),
-        ("order.deleted", "order-1001", '{"order_id" : 1001, "status" : "new"}', None),
+        ("order.paid", "orders:42", '{"order_id" : 42, "status" : "paid"}', TRACEPARENT),
+        ("order.created", "orders:1001", '{"order_id" : 1001, "status" : "new"}', None),
+        ("order.deleted", "orders:1001", '{"order_id" : 1001, "status" : "new"}', None),
     ]
 
 
@@ -185,8 +185,8 @@ def test_enqueue_once_example_creates_one_job_per_subscriber_when_run_twice(shop
 
 
 def test_shop_fixture_rejects_an_insert_without_the_entitys_row_lock(shop: str) -> None:
-    done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')")
-    assert "order-42 is not locked" in done.stderr
+    done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'orders:42', '{}')")
+    assert "orders:42 is not locked" in done.stderr
 
 
 @pytest.mark.parametrize("include_schemas", [False, True])

@@ -10,7 +10,7 @@ final class GeneratedKeys {
     public static void main(String[] arguments) throws SQLException {
         String url = "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/"
             + System.getenv("PGDATABASE");
-        String sql = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-42', '{}')";
+        String sql = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'orders:42', '{}')";
         try (Connection connection = DriverManager.getConnection(url, System.getenv("PGUSER"), "")) {
             connection.setAutoCommit(false);
             connection.createStatement().executeUpdate("UPDATE orders SET status = 'paid' WHERE id = 42");
