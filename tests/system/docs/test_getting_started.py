@@ -122,7 +122,7 @@ async def test_getting_started_commands_work_in_sequence(clone: Path) -> None:
                 assert "discard" in await shop.paste(discard)
                 await until(connection, "SELECT count(*) = 2 FROM outbox.job WHERE status = 'done'")
                 await shop.paste(capture)
-                await until(connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'order.updated'")
+                await until(connection, "SELECT status = 'done' FROM outbox.job WHERE topic = 'orders.updated'")
                 assert len(await rows(connection, "SELECT DISTINCT entity_key FROM outbox.job")) == 1
                 await shop.paste(program)
                 await shop.paste(fail)
