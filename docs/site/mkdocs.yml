@@ -14,6 +14,8 @@ validation:
 
 theme:
   name: material
+  logo: relay/web/admin/static/icon.svg
+  favicon: relay/web/admin/static/icon.svg
   font: false # nothing is loaded from elsewhere
   # Without navigation.sections and navigation.expand, only the current page's section is expanded.
   features: [content.code.copy, navigation.footer, navigation.top, search.highlight, search.suggest]
@@ -21,11 +23,14 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: indigo, toggle: {icon: material/weather-night, name: Dark}}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: indigo, toggle: {icon: material/weather-sunny, name: Light}}
 
+extra_css: [docs/site/site.css]
+
 plugins:
   # Do not enable the stemmer: it applies to the index but not to queries, so many words would stop matching.
   - search:
       # Split at punctuation, but keep names such as max_attempts and version numbers whole. pages.py adds stop words.
-      separator: '[\s\-,:;!?=\[\]()"/{}]+|\.(?!\d)|&\w+;'
+      # Split job_dead and similar names after "job", or that query word would match each of them as a prefix.
+      separator: '[\s\-,:;!?=\[\]()"/{}]+|\.(?!\d)|&\w+;|(?<=\bjob)_|(?<=\bjobs)_'
       fields:
         title: {boost: 12.0} # with the default of 1000, one common word in a heading outranks any match in the text
   # Errors, alert rules and examples of earlier releases name these pages.
@@ -55,11 +60,12 @@ plugins:
         docs/tracing.md: docs/operate/tracing.md
 
 markdown_extensions:
+  - admonition
   - tables
   - sane_lists
   - md_in_html
   - pymdownx.superfences
-  - pymdownx.highlight
+  - pymdownx.highlight: {pygments_lang_class: true} # site.css selects blocks by language
   - toc:
       permalink: true
       # The same anchors as on GitHub.

@@ -1,6 +1,7 @@
 """Hooks of MkDocs: the site has the pages of the repository at their own paths, and the files that they link to."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -30,6 +31,10 @@ EXAMPLES = ("asyncpg", "django", "express", "fastapi", "flask", "go", "java", "n
             "ruby", "spring", "sqlalchemy")  # fmt: skip
 # These are full guides, although they share their file names with examples.
 GUIDES = ("docs/produce/django.md", "docs/produce/rails.md")
+# The style sheet, and the dashboard's logo.
+THEME_FILES = ("docs/site/site.css", "relay/web/admin/static/icon.svg")
+# A warning in GitHub's alert syntax, which Python-Markdown would render as a plain quotation.
+WARNING = re.compile(r"^> \[!WARNING\]\n((?:>.*\n?)+)", re.MULTILINE)
 
 
 @event_priority(100)  # the plugin `search` copies its settings in its own on_config
@@ -45,13 +50,13 @@ def on_config(config: MkDocsConfig) -> MkDocsConfig:
 
 
 def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
-    """Lowers the search weight of secondary pages here, because GitHub would display front matter."""
+    """Turns warnings into callouts. Also sets search weights, because GitHub would display them as front matter."""
     path = page.file.src_uri
     if path.startswith(INTERNALS) and path not in EVALUATION:
         page.meta["search"] = {"boost": 0.01}
     elif (page.file.name in EXAMPLES and path not in GUIDES) or path in BACKGROUND:
         page.meta["search"] = {"boost": 0.5}
-    return markdown
+    return WARNING.sub(lambda found: "!!! warning\n" + re.sub(r"(?m)^> ?", "    ", found[1]), markdown)
 
 
 @event_priority(-100)  # the plugin `search` must have written its index
@@ -89,5 +94,5 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Replaces the files of `docs_dir`, and keeps those of the theme."""
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
     found = sorted({path.relative_to(ROOT).as_posix() for pattern in PATTERNS for path in ROOT.glob(pattern)})
-    ours = [File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in found]
+    ours = [File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in (*found, *THEME_FILES)]
     return Files([*of_theme, *ours])

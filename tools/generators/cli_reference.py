@@ -1,11 +1,12 @@
 """Generates docs/reference/cli.md from the CLI's help text, as part of `make generate`."""
 
 import copy
+from collections import Counter
 from collections.abc import Iterator
 
 import click
 
-from relay.cli import main, options
+from relay.cli import main
 from tests.support.markdown import ROOT
 
 PAGE = ROOT / "docs/reference/cli.md"
@@ -13,12 +14,12 @@ PAGE = ROOT / "docs/reference/cli.md"
 # The width of click's help on a wide terminal, given main's max_content_width.
 _WIDTH = 98
 
-# Most commands share these options, so the page describes them once.
-_COMMON = click.command(add_help_option=False)(
-    options.add_options(options.database_option, options.json_option, options.by_option, options.why_option)(
-        lambda: None
-    )
-)
+# Many commands share these options, so the page describes them once.
+_COMMON = ("--database", "--json", "--by", "--why", "--dry-run", "--yes", "--destination", "--topic", "--entity",
+           "--tenant", "--error", "--exact-error", "--rate", "--user")  # fmt: skip
+
+#: An option's usage, such as `--why TEXT`, and its description.
+HelpRecord = tuple[str, str]
 
 _INTRODUCTION = """\
 # CLI reference
@@ -37,7 +38,7 @@ line, with durations in seconds. Output is colored only on a terminal; set `NO_C
 _COMMON_OPTIONS = """
 ## Common options
 
-Every command accepts `-h` or `--help`, and `--config`. Most commands also accept some of the following options:
+Every command accepts `-h` or `--help`, and `--config`. Each command's section lists which of these options it accepts:
 
 ```text
 {}```
@@ -59,19 +60,38 @@ _RELAY_COMPLETE=fish_source relay | source            # in ~/.config/fish/comple
 def render_cli_reference() -> str:
     """Returns the page for all commands as Markdown."""
     exit_codes = "\n".join(line for line in (main.__doc__ or "").splitlines() if line.startswith("|"))
-    context = click.Context(_COMMON, terminal_width=_WIDTH)
+    context = click.Context(main.main, terminal_width=_WIDTH)
+    records = _find_common_options(context)
     formatter = context.make_formatter()
-    _COMMON.format_options(context, formatter)
+    with formatter.section("Options"):
+        formatter.write_dl(records)
     common = _COMMON_OPTIONS.format(formatter.getvalue())
-    sections = "\n".join(_render_sections(main.main, None, "relay"))
+    sections = "\n".join(_render_sections(main.main, None, "relay", records))
     return _INTRODUCTION + exit_codes + "\n" + common + _COMPLETION + "\n" + sections
 
 
-def _render_sections(command: click.Command, parent: click.Context | None, name: str) -> Iterator[str]:
+def _find_common_options(context: click.Context) -> list[HelpRecord]:
+    """Returns the usual description of each common option. A command that has its own description keeps it."""
+    by_frequency = [record for record, _ in Counter(_list_options(main.main, context)).most_common()]
+    return [next(record for record in by_frequency if record[0].split()[0] == name) for name in _COMMON]
+
+
+def _list_options(command: click.Command, context: click.Context) -> Iterator[HelpRecord]:
+    for option in command.params:
+        if record := option.get_help_record(context):
+            yield record
+    if isinstance(command, click.Group):
+        for name in command.list_commands(context):
+            if (subcommand := command.get_command(context, name)) is not None:
+                yield from _list_options(subcommand, context)
+
+
+def _render_sections(
+    command: click.Command, parent: click.Context | None, name: str, common_records: list[HelpRecord]
+) -> Iterator[str]:
     """Yields the help of `command` and of its subcommands, without the descriptions of the common options."""
     settings = {**command.context_settings, "terminal_width": _WIDTH}
     context = click.Context(command, parent, name, **settings)
-    common_records = [option.get_help_record(context) for option in _COMMON.params]
     common = [option for option in command.params if option.get_help_record(context) in common_records]
     shortened = copy.copy(command)
     shortened.params = [option for option in command.params if option not in common]
@@ -83,4 +103,4 @@ def _render_sections(command: click.Command, parent: click.Context | None, name:
     if isinstance(command, click.Group):
         for each in command.list_commands(context):
             if (subcommand := command.get_command(context, each)) is not None:
-                yield from _render_sections(subcommand, context, each)
+                yield from _render_sections(subcommand, context, each, common_records)

@@ -171,6 +171,7 @@ destinations:
 """
 
 _OF_ALL_SECONDS = [("exclusiveMinimum", 0), ("maximum", YEAR_S)]
+_MAX_REPEATED_WORDS = 10
 _TYPES = {"boolean": "`true`, `false`"}
 
 Schema = Mapping[str, Any]
@@ -183,6 +184,7 @@ def reference() -> str:
     schema = schema_with_descriptions()
     sections = schema["$defs"]
     parts = [_INTRODUCTION]
+    described: dict[str, str] = {}
     for name in dict.fromkeys(["destinations", "defaults", *schema["properties"]]):
         about = schema["properties"][name]
         if name == "destinations":
@@ -191,11 +193,11 @@ def reference() -> str:
             own = {key: value for key, value in section["properties"].items() if key not in inherited}
             names = "NAME is 1 to 63 characters from `a-z 0-9 _ -` and starts with a letter or digit.\n\n"
             rows = _rows({**section, "properties": own}, sections, "", "")
-            parts.append(f"## `destinations.NAME`\n\n{section['description']}\n{names}{_table(rows, '')}")
+            parts.append(f"## `destinations.NAME`\n\n{section['description']}\n{names}{_table(rows, '', described)}")
         else:
             section = sections[about["$ref"].rpartition("/")[2]]
             rows = _rows(section, sections, f"RELAY_{name.upper()}_", "")
-            parts.append(f"## `{name}`\n\n{section['description']}\n\n{_table(rows, name)}")
+            parts.append(f"## `{name}`\n\n{section['description']}\n\n{_table(rows, name, described)}")
     return "\n".join([*map(_linked, parts), _READING, _CREDENTIALS, _RULES, _FILES])
 
 
@@ -209,13 +211,22 @@ def common_settings() -> set[str]:
     return {key for row in table("docs/deploy/small.md", "setting") for key in inline_code(row[0])}
 
 
-def _table(rows: Iterator[Row], section: str) -> str:
+def _refer_to_repeats(rows: Iterator[Row], section: str, described: dict[str, str]) -> Iterator[Row]:
+    """Replaces a long description that an earlier setting has with its name. `described` maps descriptions to names."""
+    for key, kind, default, meaning in rows:
+        name = f"{section}.{key}" if section else key
+        first = described.setdefault(meaning, name)
+        is_repeat = first != name and len(meaning.split()) > _MAX_REPEATED_WORDS
+        yield key, kind, default, f"See `{first}`." if is_repeat else meaning
+
+
+def _table(rows: Iterator[Row], section: str, described: dict[str, str]) -> str:
     marked, above = common_settings(), "" if section in {"", "defaults"} else f"{section}."
     if not above:  # destinations have their own `retention` key, unlike the top-level section
         marked = {key for key in marked if key.partition(".")[0] not in Settings.model_fields}
     lines = [
         f"| `{key}` | {kind} | {default} | {'**Common.** ' if above + key in marked else ''}{meaning} |"
-        for key, kind, default, meaning in rows
+        for key, kind, default, meaning in _refer_to_repeats(rows, section, described)
     ]
     return (
         "| Key | Type | Default | Description |\n|---|---|---|---|\n" + "\n".join(lines).replace("|  |", "| |") + "\n"

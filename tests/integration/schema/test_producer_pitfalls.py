@@ -52,10 +52,10 @@ async def test_sorting_entity_keys_prevents_a_deadlock(
 
     async with connected(database) as other:
         await other.execute("BEGIN")
-        await other.execute(ENQUEUE, ["account-1"])
+        await other.execute(ENQUEUE, ["accounts:1"])
         waiting = asyncio.create_task(producer.execute(example.encode()))
         await until(connection, "SELECT pg_blocking_pids(%s) <> '{}'", producer.info.backend_pid)
-        results = [*await asyncio.gather(other.execute(ENQUEUE, ["account-2"]), return_exceptions=True)]
+        results = [*await asyncio.gather(other.execute(ENQUEUE, ["accounts:2"]), return_exceptions=True)]
         await other.execute("COMMIT")
         results += await asyncio.gather(waiting, return_exceptions=True)
 
@@ -89,7 +89,7 @@ async def test_new_job_column_shadows_a_function_parameter_only_if_it_is_unquali
     connection: Connection, parameter: str, count: int
 ) -> None:
     async with connection.transaction(force_rollback=True):
-        await connection.execute(ENQUEUE, ["account-1"])
+        await connection.execute(ENQUEUE, ["accounts:1"])
         await connection.execute("ALTER TABLE outbox.job RENAME not_before TO hidden")
         await connection.execute(snippet(CONTRACT, "qualified").replace("count_jobs.not_before", parameter).encode())
         assert await value(connection, COUNT) == 1
