@@ -52,12 +52,9 @@ never prints these secrets.
 
 ## Reload the configuration without a restart
 
-A running replica reloads its configuration automatically when the configuration file or a referenced file changes.
-Reloads are atomic: if the new configuration contains an error, the replica keeps the current configuration. It still
-picks up rotated secret files that the current configuration references.
-
-Changes to environment variables and to the `database`, `endpoints`, `portal`, `replica`, `tracing` and `web` sections
-require a restart, unless a setting's description says otherwise.
+A running replica [reloads](../deploy/rollouts.md#reload-the-configuration-without-a-restart) most settings when the
+configuration file or a referenced file changes. If the new configuration contains an error, the replica keeps the
+current configuration, but still picks up rotated secret files that the current configuration references.
 """
 
 _RULES = """\
