@@ -29,9 +29,9 @@ plugins:
   # Do not enable the stemmer: it applies to the index but not to queries, so many words would stop matching.
   - search:
       # Split at punctuation, but keep names such as max_attempts and version numbers whole. pages.py adds stop words.
-      # Split "job_dead" and "job's" after "job". Otherwise, that query word matches them as a prefix, and such rare
-      # words outrank the rest of the query.
-      separator: '[\s\-,:;!?=\[\]()"/{}]+|\.(?!\d)|&\w+;|(?<=\bjob)_|(?<=\bjobs)_|''s\b'
+      # The query word "job" also matches as a prefix, and rare matches outrank the rest of the query. Therefore, drop
+      # "job_" from constraint names, and split "jobs_failing" and "job's".
+      separator: '[\s\-,:;!?=\[\]()"/{}]+|\.(?!\d)|&\w+;|\bjob_(?=[a-z]+_)|(?<=\bjobs)_|''s\b'
       fields:
         title: {boost: 12.0} # with the default of 1000, one common word in a heading outranks any match in the text
   # Errors, alert rules and examples of earlier releases name these pages.
