@@ -7,7 +7,7 @@ from typing import NoReturn
 
 from relay.http.connections.connection import describe_error
 from relay.http.tls.sessions import RESUMPTION_SUPPORTED
-from relay.identity.ca_certificates import fallback_ca_file
+from relay.identity.ca_certificates import ca_directory_files, fallback_ca_file
 from relay.model.destination import Tls
 from relay.text.pem import MAX_FILE_BYTES, pem_error
 
@@ -15,8 +15,10 @@ from relay.text.pem import MAX_FILE_BYTES, pem_error
 def tls_context(tls: Tls) -> ssl.SSLContext:
     """Returns the context for connections with these settings. Raises OSError."""
     context = ssl.create_default_context(cafile=tls.ca_file)
-    if tls.ca_file is None and (ca_file := fallback_ca_file()):
-        context.load_verify_locations(ca_file)
+    if tls.ca_file is None:
+        if ca_file := fallback_ca_file():
+            context.load_verify_locations(ca_file)
+        load_ca_directory(context)
     # Set the flags explicitly, because the defaults vary. Python before 3.13 rejects a trusted intermediate CA without
     # its root. Python 3.13 and later rejects a CA certificate without keyUsage, such as `openssl req -x509` creates.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
@@ -28,6 +30,19 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls.minimum_version == "1.3" else ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])
     return context
+
+
+def load_ca_directory(context: ssl.SSLContext) -> set[str]:
+    """Loads the valid files in SSL_CERT_DIR, and returns their paths.
+
+    OpenSSL would read each file only during a handshake that needs it, when the file may be gone or partly written.
+    """
+    loaded = set()
+    for file in ca_directory_files():
+        with contextlib.suppress(OSError):
+            context.load_verify_locations(file)
+            loaded.add(file)
+    return loaded
 
 
 def describe_tls_error(tls: Tls, error: OSError) -> str:

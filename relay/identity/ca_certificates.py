@@ -40,21 +40,20 @@ def fallback_ca_file() -> str | None:
     return None if _python_has_default_cas() else find_ca_file()
 
 
-def default_ca_files() -> dict[str, list[str]]:
-    """Returns the files with the CAs that are trusted without `tls.ca_file`, by source.
+def default_ca_bundles() -> dict[str, str]:
+    """Returns the bundle that is trusted without `tls.ca_file`, keyed by its source, or nothing if there is none.
 
     The system's certificate directory is omitted, because its tools update the system's bundle along with it.
     """
-    if not _overriding_variables():
-        return {"system": list(filter(None, [find_ca_file()]))}
-    sources = {}
     if file := os.environ.get("SSL_CERT_FILE"):
-        sources["SSL_CERT_FILE"] = [file]
-    elif file := ssl.get_default_verify_paths().cafile:
-        sources["system"] = [file]
-    if folders := os.environ.get("SSL_CERT_DIR"):
-        sources["SSL_CERT_DIR"] = _hashed_files(folders)
-    return sources
+        return {"SSL_CERT_FILE": file}
+    file = find_ca_file() or ssl.get_default_verify_paths().cafile
+    return {"system": file} if file else {}
+
+
+def ca_directory_files() -> list[str]:
+    """Returns the certificate files in SSL_CERT_DIR."""
+    return _hashed_files(os.environ.get("SSL_CERT_DIR", ""))
 
 
 def missing_ca_error() -> str | None:

@@ -1,7 +1,7 @@
 """Reloads the CA certificates that no destination names: `endpoints.tls.ca_file` and the default trust store.
 
-This is independent of the configuration reload, so an error in one does not hold back the other. libpq, the cloud SDKs
-and the OTLP exporter for HTTP need no reload, because they read their CA certificates for each new connection.
+This is independent of the configuration reload, except that new TLS settings need usable CA certificates. libpq, the
+cloud SDKs and the OTLP exporter for HTTP need no reload, because they read their CAs for each new connection.
 """
 
 import asyncio
@@ -9,16 +9,21 @@ import contextlib
 import hashlib
 import logging
 import os
+import ssl
+from collections.abc import Iterable
 
 from relay.config.changes import digest_files
+from relay.config.library_files import file_content
 from relay.errors import ConfigError
-from relay.http.tls_context import describe_tls_error, tls_context
-from relay.identity.ca_certificates import default_ca_files
-from relay.model.destination import Tls
+from relay.http.tls_context import describe_tls_error, load_ca_directory, tls_context
+from relay.identity.ca_certificates import ca_directory_files, default_ca_bundles
+from relay.model.destination import Destination, Tls
 from relay.runtime.senders import Senders
 from relay.telemetry import event
+from relay.text.pem import ends_in_begin_line
 
 _ENDPOINTS = "endpoints.tls.ca_file"
+_DIRECTORY = "SSL_CERT_DIR"
 
 
 class CaReloader:
@@ -27,6 +32,9 @@ class CaReloader:
     def __init__(self, senders: Senders, endpoint_ca_file: str | None) -> None:
         self._senders = senders
         self._endpoint_ca_file = endpoint_ca_file
+        # Resolved once, because another search would skip an unusable system bundle and find certifi's instead.
+        self._bundles = default_ca_bundles() | ({_ENDPOINTS: endpoint_ca_file} if endpoint_ca_file else {})
+        self._valid_directory_files = _valid_directory_files()
         # The digest of each source's files at the last poll, and of the content in use.
         self._polled = self._digest_sources()
         self._loaded = dict(self._polled)
@@ -52,6 +60,17 @@ class CaReloader:
                 await self._reload(None, changed)
         return is_stable
 
+    def check_new_settings(self, destinations: Iterable[Destination], in_use: Iterable[Destination]) -> None:
+        """Raises ConfigError if a destination's TLS settings are new, and would be loaded with incomplete CAs."""
+        known = {destination.tls for destination in in_use}
+        for destination in destinations:
+            if destination.tls in known or not destination.url.lower().startswith("https:"):
+                continue
+            known.add(destination.tls)
+            file = destination.tls.ca_file
+            if error := _truncation_error(file) if file else self._errors.get(None):
+                raise ConfigError(f"destinations.{destination.name}.tls: {error}")
+
     async def _reload(self, ca_file: str | None, changed: dict[str, bytes]) -> None:
         try:
             await asyncio.to_thread(self._validate, list(changed))
@@ -66,30 +85,45 @@ class CaReloader:
             self._errors[ca_file] = str(error)
             return
         self._loaded |= changed
+        self._errors.pop(ca_file, None)
         event(logging.INFO, "ca_certificates_read", changed=sorted(changed))
 
     def _validate(self, sources: list[str]) -> None:
         """Raises ConfigError if a source is unusable. OpenSSL would silently load an empty default trust store."""
-        files = self._files()
         for source in sources:
-            if not files.get(source):
-                raise ConfigError(f"{source}: no CA certificates found")
-            if source == "SSL_CERT_DIR":  # OpenSSL reads each file only on demand, so an invalid one harms no other
-                continue
-            tls = Tls(ca_file=files[source][0])
-            try:
-                tls_context(tls)
-            except OSError as error:
-                raise ConfigError(f"{source}: {describe_tls_error(tls, error)}") from None
+            if error := self._directory_error() if source == _DIRECTORY else _bundle_error(self._bundles[source]):
+                raise ConfigError(f"{source}: {error}")
 
-    def _files(self) -> dict[str, list[str]]:
-        return default_ca_files() | ({_ENDPOINTS: [self._endpoint_ca_file]} if self._endpoint_ca_file else {})
+    def _directory_error(self) -> str | None:
+        valid = _valid_directory_files()
+        # Deleting a file removes its CA. A file that was never valid provides no CA that could be lost.
+        if damaged := sorted(filter(os.path.exists, self._valid_directory_files - valid)):
+            return f"{damaged[0]} is no longer a valid certificate"
+        if not valid:
+            return "no CA certificates found"
+        self._valid_directory_files = valid
+        return None
 
     def _digest_sources(self) -> dict[str, bytes]:
-        return {
-            source: _digest_metadata(files) if source == "SSL_CERT_DIR" else digest_files(files)
-            for source, files in self._files().items()
-        }
+        digests = {source: digest_files([file]) for source, file in self._bundles.items()}
+        return digests | {_DIRECTORY: _digest_metadata(ca_directory_files())}
+
+
+def _valid_directory_files() -> set[str]:
+    return load_ca_directory(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+
+def _bundle_error(file: str) -> str | None:
+    tls = Tls(ca_file=file)
+    try:
+        tls_context(tls)
+    except OSError as error:
+        return describe_tls_error(tls, error)
+    return _truncation_error(file)
+
+
+def _truncation_error(file: str) -> str | None:
+    return f"{file} is truncated: it ends in a -----BEGIN line" if ends_in_begin_line(file_content(file)) else None
 
 
 def _digest_metadata(files: list[str]) -> bytes:

@@ -138,6 +138,7 @@ class Reloader:
         if broken := [reason for name, reason in skipped.items() if name in in_use]:
             raise ConfigError("\n".join(broken))
         destinations = usable.resolved_destinations()
+        self._ca_certificates.check_new_settings(destinations, self._configuration.destinations)
         sender.load_tls_files(destinations)
         return Configuration(settings, destinations), usable, skipped
 

@@ -26,6 +26,12 @@ def is_binary(data: bytes) -> bool:
     return _BINARY.match(data) is not None
 
 
+def ends_in_begin_line(data: bytes) -> bool:
+    """Whether the file was truncated within a BEGIN line, which OpenSSL ignores as if it were a comment."""
+    last_line = data.rpartition(b"\n")[2]
+    return bool(last_line) and b"-----BEGIN".startswith(last_line[:10])
+
+
 def pem_error(data: bytes, kind: PemKind) -> str | None:
     """Returns the problem and remedy for a file that should contain `kind`, or None. Never quotes the content."""
     if (encoding := detect_encoding(data)) != "UTF-8":

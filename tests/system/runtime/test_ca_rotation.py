@@ -2,9 +2,10 @@
 
 import asyncio
 import contextlib
+import shutil
 import signal
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,11 @@ import trustme
 
 from relay.http.sender import Sender
 from relay.model.delivery import ErrorClass, RequestError, Response
-from relay.model.destination import OAuth2
+from relay.model.destination import OAuth2, Tls
 from relay.model.multidb import WakeAddress
 from relay.multidb.wake_client import WakeClient
+from relay.runtime.ca_reload import CaReloader
+from relay.runtime.senders import Senders
 from tests.support.endpoints.installation import enable
 from tests.support.handshakes import respond_and_close
 from tests.support.installation import Installation, Replica
@@ -149,3 +152,90 @@ async def test_rotated_ca_reaches_wake_requests(file: Path, monkeypatch: pytest.
             assert await client.wake("north") is not None
             NEW.cert_pem.write_to_path(str(file))
             assert await client.wake("north") is None
+
+
+async def reloaded(sender: Sender, change: Callable[[], object]) -> None:
+    """Changes CA files and reloads them, as a replica does on SIGHUP."""
+    reloader = CaReloader(Senders(sender), None)
+    await sender.preload_tls_context(Tls())
+    change()
+    await reloader.poll(requested=True)
+
+
+async def is_trusted(sender: Sender, receiver: Receiver) -> bool:
+    return isinstance(await sender.send(receiver.destination(url=url_of(receiver)), HEADERS, b"{}"), Response)
+
+
+@pytest.mark.parametrize("change", [Path.unlink, lambda file: file.write_text("")], ids=["deleted", "emptied"])
+async def test_unusable_system_bundle_is_not_replaced_by_certifi(
+    secure: Receiver, file: Path, monkeypatch: pytest.MonkeyPatch, change: Callable[[Path], object]
+) -> None:
+    for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
+        monkeypatch.delenv(name, raising=False)
+    paths = ssl.get_default_verify_paths()._replace(cafile=None, capath=None)
+    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: paths)
+    monkeypatch.setattr("relay.identity.ca_certificates.SYSTEM_FILES", (str(file),))
+    NEW.cert_pem.write_to_path(str(file))
+    async with Sender() as sender:
+        await reloaded(sender, lambda: change(file))
+        assert await is_trusted(sender, secure)
+
+
+@pytest.fixture
+def directory(file: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """SSL_CERT_DIR, with NEW in `file` and an unrelated CA."""
+    monkeypatch.setenv("SSL_CERT_DIR", str(file.parent))
+    NEW.cert_pem.write_to_path(str(file))
+    trustme.CA().cert_pem.write_to_path(str(file.with_name("00000000.0")))
+    return file.parent
+
+
+@pytest.mark.usefixtures("directory")
+@pytest.mark.parametrize("length", [0, 200])
+async def test_partly_written_file_in_the_ca_directory_keeps_its_ca(secure: Receiver, file: Path, length: int) -> None:
+    async with Sender() as sender:
+        await reloaded(sender, lambda: file.write_bytes(NEW.cert_pem.bytes()[:length]))
+        assert await is_trusted(sender, secure)
+
+
+async def test_reloaded_cas_outlive_their_directory(secure: Receiver, directory: Path) -> None:
+    async with Sender() as sender:
+        await reloaded(sender, (directory / "00000000.0").unlink)
+        shutil.rmtree(directory)
+        assert await is_trusted(sender, secure)
+
+
+async def test_file_that_was_never_valid_does_not_prevent_removing_a_ca(
+    secure: Receiver, directory: Path, file: Path
+) -> None:
+    (directory / "11111111.0").touch()
+    async with Sender() as sender:
+        await reloaded(sender, file.unlink)
+        assert not await is_trusted(sender, secure)
+
+
+@pytest.mark.slow
+async def test_ca_file_that_ends_inside_a_begin_line_is_rejected(
+    installation: Installation, connection: Connection, secure: Receiver, file: Path
+) -> None:
+    replica = await start(installation, connection, url_of(secure), ENDPOINTS, file)
+    await asyncio.to_thread(file.write_bytes, OLD.cert_pem.bytes() + NEW.cert_pem.bytes()[:15])
+    replica.signal(signal.SIGHUP)
+    for name in ("ca_certificates_refused", "configuration_refused"):
+        assert "is truncated" in (await replica.event(name))["why"]
+
+
+@pytest.mark.slow
+async def test_new_tls_settings_wait_until_the_trust_store_is_usable(
+    installation: Installation, secure: Receiver, file: Path
+) -> None:
+    installation.environment["SSL_CERT_FILE"] = str(file)
+    installation.configure({"shop": {"url": url_of(secure)}})
+    replica = await installation.start()
+    await asyncio.to_thread(file.unlink)
+    installation.configure({"shop": {"url": url_of(secure), "tls": {"minimum_version": "1.3"}}})
+    replica.signal(signal.SIGHUP)
+    assert "SSL_CERT_FILE" in (await replica.event("configuration_refused"))["why"]
+    NEW.cert_pem.write_to_path(str(file))
+    replica.signal(signal.SIGHUP)
+    await replica.event("configuration_read")
