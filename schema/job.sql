@@ -109,8 +109,9 @@ CREATE TABLE outbox.job (
 );
 
 -- The migrations leave compression off, because replicas before release 1.17 count compressed bytes and would fetch
--- too many payloads. `relay compression enable` changes both columns to STORAGE EXTENDED and sets toast_tuple_target,
--- and `relay migrate` does the same for a new outbox in a single-database setup.
+-- too many payloads. `relay compression enable` changes both columns to STORAGE EXTENDED, changes the other
+-- variable-length columns to STORAGE MAIN, and sets toast_tuple_target. `relay migrate` does the same for a new outbox
+-- in a single-database setup.
 ALTER TABLE outbox.job
     ALTER COLUMN payload SET STORAGE EXTERNAL,
     ALTER COLUMN body SET STORAGE EXTERNAL;

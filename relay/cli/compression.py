@@ -8,7 +8,7 @@ from relay.cli.options import json_option
 from relay.cli.printing import print_notice
 from relay.cli.runner import async_command, load_settings, open_database
 from relay.config import Settings
-from relay.operator.compression import change_compression, read_compression
+from relay.operator.compression import change_compression, read_compression, tuning_advice
 
 _ROLLBACK_NOTICE = (
     "any jobs that are already compressed stay compressed; to roll back to 1.16 or earlier, first wait until they are "
@@ -41,7 +41,10 @@ async def compression(context: click.Context, *, action: str | None, as_json: bo
                 state = await read_compression(database)
             else:
                 state = await change_compression(database, settings.database, enabled=action == "enable")
+            advice = await tuning_advice(database)
         output.print_result(state, state.summary, json=as_json)
+        if advice:
+            print_notice(advice)
         if action == "disable":
             print_notice(_ROLLBACK_NOTICE)
 

@@ -38,12 +38,19 @@ async def read_compression(database: Database) -> Compression:
     return Compression(row.is_enabled, row.algorithm)
 
 
+async def tuning_advice(database: Database) -> str | None:
+    """Returns advice if release 1.17 or 1.18 enabled compression, which left compressed payloads in their rows."""
+    [row] = await database.fetch("compression_enabled", {})
+    if row.is_enabled and not row.is_tuned:
+        return "run `relay compression enable` again to make searches and retries of large jobs cheaper"
+    return None
+
+
 async def change_compression(database: Database, section: DatabaseSection, *, enabled: bool) -> Compression:
     """Enables or disables compression. Raises RelayError if the user is not the owner, or a replica is too old."""
     [row] = await database.fetch("compression_enabled", {})
     current = Compression(row.is_enabled, row.algorithm)
-    # Releases 1.17 and 1.18 enable compression without setting toast_tuple_target.
-    if current.enabled == enabled and (row.has_tuple_target or not enabled):
+    if current.enabled == enabled and (row.is_tuned or not enabled):
         return current
     if enabled and not current.enabled and (older := await _older_replicas(database)):
         raise RelayError(
@@ -73,8 +80,11 @@ async def check_compression(database: Database) -> list[CheckResult]:
         return [CheckResult("compression", "warning", message)]
     if older:
         return []
-    advice = "" if current.enabled else "; if they exceed 2 kB, `relay compression enable` saves disk space and WAL"
-    return [CheckResult("compression", "ok", current.summary + advice)]
+    if current.enabled:
+        advice = await tuning_advice(database)
+    else:
+        advice = "if they exceed 2 kB, `relay compression enable` saves disk space and WAL"
+    return [CheckResult("compression", "ok", f"{current.summary}; {advice}" if advice else current.summary)]
 
 
 async def _older_replicas(database: Database) -> list[str]:

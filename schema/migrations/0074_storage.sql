@@ -1,24 +1,9 @@
--- Moves new compressed payloads out of their rows, and counts the rows that a snapshot holds at capture-fault.
+-- Counts the rows that a snapshot holds at capture-fault.
 --
--- why:          a payload that compressed to under 2 kB stayed in its row, so scans read it and retries rewrote it; a
---               snapshot reported held rows as sent
--- locks:        SHARE UPDATE EXCLUSIVE on outbox.job if compression is enabled, which blocks no producer or replica
+-- why:          a snapshot reported held rows as sent
+-- locks:        none
 -- old replicas: may run
 -- transaction:  one
-
--- `relay compression enable` does the same from now on. A value that the user has set is kept.
-DO $$
-BEGIN
-    IF EXISTS (SELECT
-                 FROM pg_catalog.pg_class c
-                 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attname = 'payload'
-                WHERE c.oid = 'outbox.job'::pg_catalog.regclass AND a.attstorage = 'x'
-                  AND NOT EXISTS (SELECT FROM pg_catalog.pg_options_to_table(c.reloptions) o
-                                   WHERE o.option_name = 'toast_tuple_target')) THEN
-        ALTER TABLE ONLY outbox.job SET (toast_tuple_target = 512);
-    END IF;
-END
-$$;
 
 CREATE OR REPLACE FUNCTION outbox.capture_snapshot(table_row anyelement, destination text DEFAULT NULL) RETURNS boolean
     LANGUAGE plpgsql

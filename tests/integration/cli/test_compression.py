@@ -5,13 +5,10 @@ import json
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.database.schema.migrate import migrate
-from relay.database.schema.migration import load_migrations
 from tests.integration.cli.running import SECRETS, Relay, configure
-from tests.support.databases import connected, run
+from tests.support.databases import run
 from tests.support.heartbeats import keep_replicas_alive
 from tests.support.markdown import snippet
-from tests.support.queries import rows
 
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(repeat('x', 5000)))"
 COMPRESSED = "SELECT pg_column_compression(payload) IS NOT NULL FROM outbox.job ORDER BY id"
@@ -64,19 +61,6 @@ async def test_enable_and_disable_leave_toast_tuple_target_as_it_was(relay: Rela
     assert await run(dsn, TUPLE_TARGET) == target
 
 
-async def test_upgrade_sets_toast_tuple_target_only_if_compression_is_enabled_without_one(new_database):
-    [migration] = [each for each in load_migrations() if each.name.endswith("_storage")]
-    await migrate(new_database, load_migrations()[: migration.version - 1])
-    targets = []
-    async with connected(new_database) as connection:
-        for before in ("SELECT", ENABLE_AS_IN_1_18, f"{ENABLE_AS_IN_1_18}; {SET_OWN_TARGET}"):
-            async with connection.transaction(force_rollback=True):
-                await connection.execute(before)
-                await connection.execute(migration.sql)
-                targets.append(await rows(connection, TUPLE_TARGET))
-    assert targets == [[], [("512",)], [("900",)]]
-
-
 async def test_documented_query_counts_the_compressed_jobs(relay: Relay, dsn):
     await run(dsn, INSERT)
     await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
@@ -126,3 +110,38 @@ async def test_migrate_leaves_compression_off_with_multiple_databases(run_relay:
     assert (await run_relay("migrate", "--database", "north", **variables)).code == 0
     assert (await run_relay("compression", "--json", **variables)).json["enabled"] is False
     assert (await run_relay("compression", "enable", "--json", **variables)).json["enabled"] is True
+
+
+INSERT_LONG_KEYS = """INSERT INTO outbox.job (topic, entity_key, idempotency_key, headers, payload)
+                      SELECT 't', k.text, k.text, jsonb_build_object('X-Key', k.text), to_json(repeat(k.text, 500))
+                        FROM (SELECT string_agg(md5(n::text), '') FROM generate_series(1, 6) n) k (text)"""
+STORAGE = """SELECT attname, attstorage FROM pg_attribute
+              WHERE attrelid = 'outbox.job'::regclass AND attlen = -1 AND NOT attisdropped ORDER BY attname"""
+
+
+@pytest.mark.parametrize("before", ["SELECT", ENABLE_AS_IN_1_18], ids=["disabled", "enabled by 1.18"])
+async def test_enable_moves_only_the_payload_out_of_the_row(relay: Relay, dsn, before):
+    await run(dsn, before)
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    await run(dsn, INSERT_LONG_KEYS)
+    [(toast,)] = await run(dsn, "SELECT reltoastrelid::regclass::text FROM pg_class WHERE oid = 'outbox.job'::regclass")
+    assert await run(dsn, f"SELECT count(DISTINCT chunk_id) FROM {toast}") == [(1,)]  # noqa: S608
+    assert [name for name, storage in await run(dsn, STORAGE) if storage != "m"] == ["body", "payload"]
+
+
+async def test_disable_restores_the_storage_of_every_column(relay: Relay, dsn):
+    before = await run(dsn, STORAGE)
+    for action in ("enable", "disable"):
+        await relay("compression", action, RELAY_DATABASE_DSN=dsn)
+    assert await run(dsn, STORAGE) == before
+
+
+async def test_outbox_compressed_by_1_18_is_told_to_enable_again(relay: Relay, dsn):
+    async def advised():
+        shown, check = [await relay(command, RELAY_DATABASE_DSN=dsn) for command in ("compression", "check")]
+        return ["`relay compression enable` again" in text for text in (shown.err, check.out)]
+
+    await run(dsn, ENABLE_AS_IN_1_18)
+    assert await advised() == [True, True]
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    assert await advised() == [False, False]
