@@ -25,6 +25,7 @@
 -- - `replaying`: replay_next.sql has work.
 -- - `timer_soon`: a timer is due before this heartbeat expires.
 -- - `read_only`: the database is read-only by default. See relay/runtime/switchover.py.
+-- - `blocks_producers`: the database is read-only by default, and no producer's role overrides that.
 --
 -- locks   this replica's row; destinations, SKIP LOCKED; last, replicas with a future `seen_at`, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey; replay_running; timer_due; expiry_pkey and job_due, read from the end that
@@ -67,6 +68,10 @@ flag AS MATERIALIZED (
     -- Compatibility: a replica on schema 9 leaves the flag at 1, which would never expire, so that value is reset.
     SELECT setval('outbox.idle', CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END) AS value
      WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
+),
+fence AS MATERIALIZED (
+    SELECT \ir read_only_default.sql
+           AS read_only
 )
 SELECT r.name, r.seen_at >= b.joined_at AS has_seen_us, r.rate_totals,
        (extract(epoch FROM r.started_at) * 1000000)::bigint AS started_us,
@@ -105,8 +110,9 @@ SELECT r.name, r.seen_at >= b.joined_at AS has_seen_us, r.rate_totals,
        EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying,
        ((SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL) < now() + %(alive)s::interval)
        IS TRUE AS timer_soon,
-       (SELECT \ir read_only_default.sql
-       ) AS read_only
+       (SELECT f.read_only FROM fence f) AS read_only,
+       (SELECT f.read_only AND NOT \ir producer_overrides_read_only.sql
+          FROM fence f) AS blocks_producers
   FROM beat b
   JOIN outbox.replica r ON r.seen_at > now() - %(alive)s::interval
  ORDER BY r.name

@@ -48,6 +48,7 @@ class _HeartbeatRow(NamedTuple):
     replaying: bool
     timer_soon: bool
     read_only: bool
+    blocks_producers: bool
 
     @property
     def due(self) -> list[LoopName]:
@@ -87,6 +88,8 @@ class FleetStore:
         self.due_loops: list[LoopName] = []
         #: Whether the last heartbeat found the server or database read-only by default; None before the first one.
         self.read_only: bool | None = None
+        #: Like `read_only`, but false if a producer's role overrides the default.
+        self.blocks_producers: bool | None = None
         #: How long the commit of the last heartbeat took; None if it was not timed, or wrote nothing.
         self.commit_latency: CommitLatency | None = None
         self._fingerprints = Fingerprints()
@@ -139,6 +142,7 @@ class FleetStore:
         self.holds = [StoredHold(*hold) for hold in own.waits or ()] if own else []
         self.due_loops = own.due if own else []
         self.read_only = own is not None and own.read_only
+        self.blocks_producers = own is not None and own.blocks_producers
         self._alone = len(rows) < 2
         await notify_replicas(self.database, own.unpaused if own else ())
         return [

@@ -12,6 +12,7 @@ SELECT now(), (SELECT s.taken_at FROM outbox.sample s) AS sampled_at,
        (SELECT t.run_at FROM outbox.timer t WHERE t.failed_at IS NULL ORDER BY t.run_at LIMIT 1) AS next_timer_at,
        f.failed_at AS timer_failed_at, f.topic AS timer_topic, left(f.error, 200) AS timer_error,
        (SELECT \ir read_only_default.sql
+               AND NOT \ir producer_overrides_read_only.sql
        ) AS read_only
   FROM (SELECT) one
   LEFT JOIN outbox.visit v

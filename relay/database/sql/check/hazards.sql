@@ -64,6 +64,7 @@ read_only AS (
 ),
 database_default AS (
     SELECT \ir read_only_default.sql
+           AND NOT \ir producer_overrides_read_only.sql
            AS is_read_only
 )
 SELECT f.kind, f.on_table, f.name, false AS stops

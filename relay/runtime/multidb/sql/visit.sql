@@ -59,5 +59,6 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
           END AS change_token,
           EXISTS (SELECT FROM outbox.incident_state i WHERE i.next_check_at <= now()) AS incidents_due,
           (SELECT \ir read_only_default.sql
+                  AND NOT \ir producer_overrides_read_only.sql
           ) AS read_only,
           set_config('synchronous_commit', 'off', true) AS commits

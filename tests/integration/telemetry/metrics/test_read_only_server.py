@@ -90,3 +90,30 @@ async def test_connection_rejected_by_target_session_attrs_names_both_causes(ins
     async with read_only_server(database):
         done = await installation.command("status")
     assert (done.code, "disk" in done.error, "switchover" in done.error) == (3, True, True)
+
+
+@pytest.mark.parametrize("mode", [{}, SLEEPING], ids=["awake", "sleeping"])
+async def test_read_only_default_is_not_reported_while_a_producer_overrides_it(
+    installation, web, receiver, several, mode
+):
+    [dsn] = several("north").values()
+    installation.heartbeat_s = 0.2
+    installation.configure({"shop": {"url": receiver.url()}}, database={"dsn": dsn, **mode})
+    await installation.succeed("sync")
+    await installation.start()
+    async with connected(dsn) as admin:
+        name = admin.info.dbname
+        await admin.execute("CREATE ROLE exempt_shop LOGIN IN ROLE outbox_producer")
+        try:
+            await admin.execute(f"ALTER DATABASE {name} SET default_transaction_read_only = on")
+            # Neither override lets a producer write: one is a superuser's, and the other is itself overridden.
+            await admin.execute(f"ALTER ROLE CURRENT_USER IN DATABASE {name} SET default_transaction_read_only = off")
+            await admin.execute(f"ALTER ROLE exempt_shop IN DATABASE {name} SET default_transaction_read_only = on")
+            await admin.execute("ALTER ROLE exempt_shop SET default_transaction_read_only = off")
+            await web.wait_for_scrape(shows(1))
+            await admin.execute(f"ALTER ROLE exempt_shop IN DATABASE {name} RESET ALL")
+            assert "database_read_only" not in await finding_codes(installation)
+            assert await read_only_lines(installation) == []
+            await web.wait_for_scrape(shows(0))
+        finally:
+            await admin.execute("DROP ROLE exempt_shop")
