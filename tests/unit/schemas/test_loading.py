@@ -25,7 +25,7 @@ def configuration(**entry):
 @pytest.fixture
 def check(loaded):  # noqa: F811
     def run(**entry):
-        return [(each.level, each.message) for each in check_topic_schemas(loaded(configuration(**entry)))]
+        return [(each.level, each.sentence) for each in check_topic_schemas(loaded(configuration(**entry)))]
 
     return run
 
