@@ -66,7 +66,7 @@ class DiscriminatorResolver:
             for parent in _members(self._components[name], "allOf"):
                 children[referenced_name(parent)].append(name)
         bases = {name: _descendants(name, children) for name, node in self._components.items() if tag_field(node)}
-        # A subtype's discriminator is resolved with that of its base, so the largest hierarchy comes first.
+        # A subtype's discriminator is resolved with its base's discriminator, so the largest hierarchy comes first.
         for base in sorted(bases, key=lambda name: -len(bases[name])):
             if bases[base] and tag_field(self._components[base]):
                 self._convert_hierarchy(base, bases[base], children)
