@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from relay.database.statements import SQL
+from relay.engine.lanes.locking import lane_parameters
 from tests.support.queries import Connection, rows
 
 # Replacements for lock_lanes.sql. NO_LOCK locks no lane, and CHANGING_HOLDER returns a different holder on every call.
@@ -51,10 +52,8 @@ def settle(job_id: int) -> tuple[bytes, dict[str, object]]:
 
 def settle_lanes() -> tuple[bytes, dict[str, object]]:
     """Returns the second settle statement for the lane (billing, order-1), without starting the lane's next job."""
-    return SQL["settle_lanes"], {
-        "destinations": ["billing"], "entity_keys": ["order-1"], "chains": [False], "settled": False,
-        "locked_by": "r1-0badcafe", "lease_s": 60.0,
-    }  # fmt: skip
+    lane = lane_parameters({("billing", "order-1"): False})
+    return SQL["settle_lanes"], {**lane, "locked_by": "r1-0badcafe", "lease_s": 60.0}
 
 
 async def blocks_another(watching: Connection, session: Connection) -> bool:

@@ -9,6 +9,7 @@ import pytest
 
 from benchmarks.kit import side_runner
 from benchmarks.kit.installations import create_migrated_db
+from relay.local.sandbox import Sandbox
 from tests.support.environment import OPTIONS
 from tests.support.installation import Installation
 from tests.support.queries import rows
@@ -32,8 +33,12 @@ _RESET = "SELECT pg_stat_statements_reset(0, d.oid, 0) FROM pg_database d WHERE 
 
 
 @pytest.fixture
-def instrumented(sandbox):
-    with side_runner.instrumented_postgres(sandbox, options=side_runner.OPTIONS | OPTIONS) as postgres:
+def instrumented():
+    """A server with pg_stat_statements. It needs its own sandbox, because the shared one may already have a server."""
+    with (
+        Sandbox() as sandbox,
+        side_runner.instrumented_postgres(sandbox, options=side_runner.OPTIONS | OPTIONS) as postgres,
+    ):
         yield postgres
 
 
