@@ -142,8 +142,6 @@ CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    -- An ORM may set created_at itself, shortly before the transaction begins.
-    new_since CONSTANT timestamptz := now() - interval '1 s';
     callers text;
     job record;
     is_encoded boolean;
@@ -157,7 +155,7 @@ BEGIN
     END IF;
 
     FOR job IN
-        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at > new_since AND json_typeof(i.payload) = 'string'
+        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at >= now() AND json_typeof(i.payload) = 'string'
     LOOP
         BEGIN
             is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
@@ -171,7 +169,7 @@ BEGIN
     END LOOP;
 
     SELECT i.topic, i.entity_key INTO job
-      FROM inserted i WHERE i.created_at > new_since ORDER BY i.entity_key IS NULL LIMIT 1;
+      FROM inserted i WHERE i.created_at >= now() ORDER BY i.entity_key IS NULL LIMIT 1;
     IF NOT FOUND THEN
         RETURN NULL;
     END IF;

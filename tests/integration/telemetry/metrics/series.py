@@ -5,7 +5,11 @@ from relay.telemetry.instruments import HISTOGRAMS, INSTRUMENTS
 from relay.telemetry.series import SeriesCollector
 from tests.support.telemetry.scrape import Scrape
 
-SINGLE_DB_METRICS = [each for each in (*INSTRUMENTS, *HISTOGRAMS) if not each.name.startswith("relay.database")]
+SINGLE_DB_METRICS = [
+    each
+    for each in (*INSTRUMENTS, *HISTOGRAMS)
+    if not each.name.startswith("relay.database") or each.name == "relay.database.read_only"
+]
 
 
 def prometheus_name(name: str, unit: str, kind: str) -> str:
