@@ -182,7 +182,7 @@ async def test_scrape_passes_promtool_and_contains_every_metric(
     await installation.command("sync")
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     await installation.start()
-    scrape = await web.wait_for_scrape(lambda s: "relay_backlog_due" in s.names)
+    scrape = await web.wait_for_scrape(lambda s: {"relay_backlog_due", "relay_database_read_only"} <= set(s.names))
     done = await asyncio.to_thread(
         subprocess.run, ["promtool", "check", "metrics"], input=scrape.text.encode(), capture_output=True, check=False
     )

@@ -81,7 +81,7 @@ async def test_collector_receives_every_metric(
     await connection.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')")
     replica = await exporting.start()
     while (
-        "relay.backlog.due" not in collector.metrics
+        not {"relay.backlog.due", "relay.database.read_only"} <= collector.metrics.keys()
         or not (latency := collector.metrics["relay.delivery.latency"]).histogram.data_points[0].count
     ):
         await collector.another()
