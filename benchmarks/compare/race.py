@@ -21,15 +21,11 @@ _SYSTEMS = system_names(PEERS)
 
 @dataclass(frozen=True)
 class Race:
-    """Medians as (relay, peer) pairs, and the relay's speedup in each round, in ascending order.
-
-    `key_shares` lists the TLS key exchange groups that each client offers in its handshake.
-    """
+    """Medians as (relay, peer) pairs, and the relay's speedup in each round, in ascending order."""
 
     per_s: tuple[float, float]
     client_ms: tuple[float, float]
     ratios: Sequence[float]
-    key_shares: tuple[Sequence[str], Sequence[str]]
     release_cpu: Comparison | None = None
 
     @property
@@ -49,12 +45,11 @@ def race(drains: DrainRunner, peer: Side, jobs: int = JOBS, rounds: int = ROUNDS
     our_s, their_s = (statistics.median(each.wall_s for each in side) for side in (ours, theirs))
     our_ms, their_ms = (statistics.median(each.client_ms for each in side) for side in (ours, theirs))
     ratios = sorted(paired_ratios([each.wall_s for each in theirs], [each.wall_s for each in ours]))
-    key_shares = ours[-1].key_shares, theirs[-1].key_shares
     release_cpu = compare_cpu(ours, earlier) if release else None
-    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, key_shares, release_cpu)
+    found = Race((jobs / our_s, jobs / their_s), (our_ms, their_ms), ratios, release_cpu)
     print(f"\n{f'{jobs:,} jobs per round':24}{'jobs/s':>8}{'client ms':>11}")
-    for side, per_s, client_ms, keys in zip((RELAY, peer), found.per_s, found.client_ms, key_shares, strict=True):
-        print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}  {' and '.join(keys)}".rstrip())
+    for side, per_s, client_ms in zip((RELAY, peer), found.per_s, found.client_ms, strict=True):
+        print(f"{side.system:24}{per_s:8.0f}{client_ms:11.3f}")
     print(f"{'ratio':24}{found.ratio:8.2f}, the median of {', '.join(f'{each:.2f}' for each in ratios)}", flush=True)
     if release_cpu:
         print(release_cpu, flush=True)

@@ -2,7 +2,7 @@
 
 import contextlib
 import statistics
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from benchmarks.kit.counting_receiver import fetch_counts, receiver
@@ -42,37 +42,27 @@ class Cost:
     ms: float
     handshakes: float
     resumed: float
-    key_shares: Sequence[str]
     undici_ms: float | None = None
-    undici_key_shares: Sequence[str] = ()
 
     def __str__(self) -> str:
         undici = f"{self.undici_ms:11.3f}{self.ms / self.undici_ms:7.2f}" if self.undici_ms else f"{'–':>11}{'–':>7}"
-        shares = " and ".join(self.key_shares)
-        if self.undici_key_shares:
-            shares += f"; undici: {' and '.join(self.undici_key_shares)}"
-        return f"{self.ms:10.3f}{undici}{self.handshakes:12.2f}{self.resumed:9.2f}  {shares}"
+        return f"{self.ms:10.3f}{undici}{self.handshakes:12.2f}{self.resumed:9.2f}"
 
 
-HEADING = (
-    f"{'CPU time per job':24}{'relay ms':>10}{'undici ms':>11}{'ratio':>7}{'handshakes':>12}{'resumed':>9}  TLS groups"
-)
+HEADING = f"{'CPU time per job':24}{'relay ms':>10}{'undici ms':>11}{'ratio':>7}{'handshakes':>12}{'resumed':>9}"
 
 
 def measure_cost(drains: DrainRunner, jobs: int, rounds: int, *, undici: bool) -> Cost:
     """Lets the relay and, optionally, undici deliver `jobs` jobs each, in `rounds` alternating rounds."""
-    ours, theirs, counts, their_shares = [], [], [], []
+    ours, theirs, counts = [], [], []
     for _ in range(rounds):
         ours.append(drains.deliveries(RELAY, jobs, 500).client_ms)
         counts.append(fetch_counts(drains.url))
         if undici:
             theirs.append(drains.bare("undici", jobs, 500).client_ms)
-            their_shares = fetch_counts(drains.url)["key_shares"]
     return Cost(
         ms=statistics.median(ours),
         handshakes=statistics.median(each["handshakes"] for each in counts) / jobs,
         resumed=statistics.median(each["resumed"] for each in counts) / jobs,
-        key_shares=counts[-1]["key_shares"],
         undici_ms=statistics.median(theirs) if undici else None,
-        undici_key_shares=their_shares,
     )

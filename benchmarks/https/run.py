@@ -1,7 +1,7 @@
 """Measures the cost of HTTPS, and how a storm of TLS handshakes delays other deliveries.
 
 The part `limits` measures costs and storms, and `peers` compares other job queues. The receivers use TLS 1.3 with an
-RSA certificate chain. The run fails if a job is lost, or if no peer offers the same key exchange groups as the relay.
+RSA certificate chain. The run fails if a job is lost, or if a system negotiates a key exchange other than X25519.
 
 Every result is the median of its rounds. A short run has fewer jobs and rounds, and omits undici and the peers. With
 `--only peers`, a short run shows that the comparison works, but is too brief for the Node.js peers to warm up.
@@ -106,6 +106,4 @@ def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOpti
             results |= costs_and_storms(sandbox, postgres, chain, length(SHORT, LONG))
         if "peers" in only:
             results["peers"] = headline(sandbox, postgres, chain, quick=length.is_short, release=release_side(release))
-            if not results["peers"]["equal_groups"]:
-                results["faults"].append("no peer offers the same key exchange groups as the relay")
     return results

@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 import psycopg
@@ -24,6 +23,7 @@ from benchmarks.peers import runtimes
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tests.support.program import ROOT
+from tests.support.tls import KEY_EXCHANGE
 from tests.support.waiting import eventually_sync
 
 # Every update or delete leaves one dead tuple.
@@ -45,7 +45,6 @@ class DrainResult:
     wal_bytes: int = 0
     dead_per_job: float = 0.0
     duplicates: int = 0
-    key_shares: Sequence[str] = ()
 
     @property
     def client_ms(self) -> float:
@@ -80,7 +79,7 @@ class DrainRunner:
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        fetch_arrivals(self.url, forget=True)
+        self._verify_key_exchange(f"bare {client}", forget=True)
         before_s, started_s = cpu.process_cpu_s(process.pid), time.monotonic()
         process.stdin.write("go\n")
         process.stdin.flush()
@@ -89,6 +88,7 @@ class DrainRunner:
             f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_cpu_s(process.pid) - before_s
         )
         process.communicate()
+        self._verify_key_exchange(result.side)
         assert fetch_arrivals(self.url, forget=True) == (jobs, jobs)
         return result
 
@@ -106,7 +106,7 @@ class DrainRunner:
             dead_before = _dead_rows(connection)
             with runner.running(self.url) as process:
                 process.send_signal(signal.SIGSTOP)
-                fetch_arrivals(self.url, forget=True)
+                self._verify_key_exchange(side.name, forget=True)
                 runner.insert(jobs, payload_bytes)
                 connection.execute("ANALYZE")
                 if checkpoint:
@@ -119,10 +119,16 @@ class DrainRunner:
                 spent = meter.spent()
                 used = runner.used(connection).since(before)
             dead = _dead_rows(connection) - dead_before
+        self._verify_key_exchange(side.name)
         return DrainResult(
             side.name, jobs, spent.wall_s, spent.client_s, spent.postgres_s, used.statements, used.buffers,
-            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys, fetch_counts(self.url)["key_shares"],
+            used.wal_bytes, dead / (WARM_UP * SLOTS + jobs), requests - keys,
         )  # fmt: skip
+
+    def _verify_key_exchange(self, name: str, *, forget: bool = False) -> None:
+        """Fails if the receiver saw a handshake with another key exchange. `forget` resets the receiver's counts."""
+        others = set(fetch_counts(self.url, forget=forget)["key_exchanges"]) - {KEY_EXCHANGE}
+        assert not others, f"{name} negotiated {' and '.join(sorted(others))}, but comparisons require {KEY_EXCHANGE}"
 
     def _all_arrived(self, side: Side, jobs: int, process: subprocess.Popen[bytes]) -> tuple[int, int]:
         """Waits until all jobs have arrived, and returns the numbers of requests and of distinct keys.

@@ -4,6 +4,7 @@ The leaf certificate is valid for 127.0.0.1 and for every name that `hostname` r
 trust store: clients get the root certificate through `CertChain.environment`.
 """
 
+import os
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,8 +49,11 @@ class CertChain:
 
     @property
     def environment(self) -> dict[str, str]:
-        """The variables that make Python and Node.js trust the root."""
-        return {"SSL_CERT_FILE": str(self.root), "NODE_EXTRA_CA_CERTS": str(self.root)}
+        """The variables that make Python and Node.js trust the root, and use their default key exchange groups.
+
+        A machine's OpenSSL configuration can prefer other groups, and would apply to only some of the systems.
+        """
+        return {"SSL_CERT_FILE": str(self.root), "NODE_EXTRA_CA_CERTS": str(self.root), "OPENSSL_CONF": os.devnull}
 
     def server(self, *, resumes: bool = True) -> ssl.SSLContext:
         """Returns a server TLS context that uses this chain."""

@@ -16,7 +16,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-from tests.support.tls import TlsServerProtocol, key_shares, server_context, wrap_tls
+from tests.support.tls import TlsServerProtocol, key_exchange, server_context, wrap_tls
 
 RESPONSE = b"HTTP/1.1 204 No Content\r\n\r\n"
 RESPONSE_WITH_LENGTH = b"HTTP/1.1 204 No Content\r\nContent-Length: 0\r\n\r\n"
@@ -96,14 +96,14 @@ class Counter:
         self.requests = 0
         self.keys: set[bytes] = set()
         self.handshakes = self.resumed = 0
-        self.hello = b""
+        self.key_exchanges: set[str] = set()
 
     def take(self, sink: Sink, head: bytes, _request: bytes) -> None:
         transport = sink.transport
         if sink.is_new and isinstance(transport, TlsServerProtocol):
             self.handshakes += 1
             self.resumed += transport.resumed
-            self.hello = transport.hello
+            self.key_exchanges.add(key_exchange(transport.server_hello))
         if head.startswith(b"get"):
             transport.write(self.report(forget=not head.startswith(b"get /count")))
             return
@@ -117,10 +117,11 @@ class Counter:
 
     def report(self, *, forget: bool) -> bytes:
         counts = {"requests": self.requests, "keys": len(self.keys)}
-        tls = {"handshakes": self.handshakes, "resumed": self.resumed, "key_shares": key_shares(self.hello)}
+        tls = {"handshakes": self.handshakes, "resumed": self.resumed, "key_exchanges": sorted(self.key_exchanges)}
         body = json.dumps(counts | tls).encode()
         if forget:
             self.requests, self.keys, self.handshakes, self.resumed = 0, set(), 0, 0
+            self.key_exchanges = set()
         return b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
 
 

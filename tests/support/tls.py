@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import ssl
-from collections.abc import Iterator
 from pathlib import Path
 
 _HANDSHAKE_RECORD = b"\x16"
 _KEY_SHARE = 51
 _GROUPS = {23: "P-256", 24: "P-384", 25: "P-521", 29: "X25519", 4588: "X25519MLKEM768"}
+#: The only key exchange that the server accepts. Every supported OpenSSL version offers it by default.
+KEY_EXCHANGE = "X25519"
 
 
 def server_context(certificate: Path, *, resumes: bool) -> ssl.SSLContext:
@@ -16,29 +17,30 @@ def server_context(certificate: Path, *, resumes: bool) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.set_ecdh_curve(KEY_EXCHANGE)
     if not resumes:
         context.num_tickets = 0
     return context
 
 
-def key_shares(hello: bytes) -> list[str]:
-    """Returns the key share groups of a ClientHello (RFC 8446, 4.2.8), which largely determine a handshake's cost."""
+def key_exchange(server_hello: bytes) -> str:
+    """Returns the group that a ServerHello selects (RFC 8446, 4.1.3), which largely determines a handshake's cost.
+
+    The result also says if the client had offered no key for that group, because it then needed a second ClientHello.
+    """
 
     def vector(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
         end = length_bytes + int.from_bytes(data[:length_bytes])
         return data[length_bytes:end], data[end:]
 
-    def entries(data: bytes) -> Iterator[tuple[int, bytes]]:
-        while data:
-            kind = int.from_bytes(data[:2])
-            value, data = vector(data[2:], 2)
-            yield kind, value
-
-    rest = hello[43:]  # skip the record header, the message header, the version and the random bytes
-    for length_bytes in (1, 2, 1):  # skip the session id, the cipher suites and the compression methods
-        _, rest = vector(rest, length_bytes)
-    shares, _ = vector(dict(entries(vector(rest, 2)[0])).get(_KEY_SHARE, b""), 2)
-    return [_GROUPS.get(group, str(group)) for group, _ in entries(shares)]
+    _, rest = vector(server_hello[43:], 1)  # the session id follows the headers, the version and the random bytes
+    extensions, _ = vector(rest[3:], 2)  # skip the cipher suite and the compression method
+    while extensions:
+        kind, (value, extensions) = int.from_bytes(extensions[:2]), vector(extensions[2:], 2)
+        if kind == _KEY_SHARE:
+            group, key = int.from_bytes(value[:2]), value[2:]
+            return _GROUPS.get(group, str(group)) + ("" if key else " after a HelloRetryRequest")
+    return "none"
 
 
 def wrap_tls(above: asyncio.Protocol, context: ssl.SSLContext | None) -> asyncio.Protocol:
@@ -58,7 +60,7 @@ class TlsServerProtocol(asyncio.Protocol, asyncio.Transport):
         self._context = context
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls: ssl.SSLObject | None = None
-        self.hello = b""
+        self.server_hello = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
@@ -72,7 +74,6 @@ class TlsServerProtocol(asyncio.Protocol, asyncio.Transport):
             return
         if self._tls is None:
             self._tls = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
-            self.hello = data
             self._above.connection_made(self)
         self._incoming.write(data)
         with contextlib.suppress(ssl.SSLWantReadError, ssl.SSLZeroReturnError):
@@ -92,4 +93,5 @@ class TlsServerProtocol(asyncio.Protocol, asyncio.Transport):
 
     def _flush(self) -> None:
         if (data := self._outgoing.read()) and not self._below.is_closing():
+            self.server_hello = self.server_hello or data
             self._below.write(data)
