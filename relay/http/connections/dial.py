@@ -8,7 +8,7 @@ import random
 import socket
 import ssl
 from collections.abc import Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 import aiohappyeyeballs
 import httpx
@@ -37,7 +37,6 @@ _PORTS = {"http": 80, "https": 443}
 # Cached because both functions parse IP addresses in pure Python, and run for every new connection.
 _canonical_host = functools.lru_cache(maxsize=256)(egress.canonical_host)
 _address_error = functools.lru_cache(maxsize=256)(egress.address_error)
-_Protocol = TypeVar("_Protocol", bound=asyncio.Protocol)
 
 
 class Dialer:
@@ -88,14 +87,16 @@ class Dialer:
         allowed = await self._allowed_addresses(peer)
         if isinstance(allowed, RequestError):
             return allowed
+        needs_tunnel = self._proxy is not None and self._url.scheme == "https"
+        protocol = Tunnel() if needs_tunnel else Connection(self._body_bytes, self._reader)
         try:
-            sock = await self._open_socket(allowed, effective_port(peer))
+            tls = await self._open_socket(protocol, allowed, peer, wait)
         except OSError as error:
             return RequestError(ErrorClass.CONNECT, f"cannot connect to {authority(peer)}: {describe_error(error)}")
         try:
-            if self._proxy is not None and self._url.scheme == "https":
-                return await self._connect_via_proxy(sock, self._proxy, wait)
-            return await self._attach(Connection(self._body_bytes, self._reader), sock, peer, wait)
+            if tls is not None:
+                await tls.wait_for_handshake()
+            return await self._connect_via_proxy(protocol, peer, wait) if isinstance(protocol, Tunnel) else protocol
         except OSError as error:
             return _connection_error(error, authority(peer), self._context)
 
@@ -111,20 +112,37 @@ class Dialer:
             ErrorClass.EGRESS, f"connection to {authority(peer)} not allowed: {rejections[-1]}"
         )
 
-    async def _open_socket(self, addresses: Sequence[str], port: int) -> socket.socket:
-        """Returns a socket that is connected to one of the addresses. Raises OSError or ShortageError."""
+    async def _open_socket(
+        self, protocol: asyncio.Protocol, addresses: Sequence[str], peer: httpx.URL, wait: CpuWait
+    ) -> TlsProtocol | None:
+        """Connects `protocol` to one of the addresses of `peer`. Raises OSError or ShortageError.
+
+        For an https URL, returns the TLS layer below `protocol`. The caller must then wait for its handshake.
+        """
+        tls = TlsProtocol(protocol, self._peer(peer), self._handshakes, wait) if peer.scheme == "https" else None
         try:
+            await self._create_connection(tls or protocol, addresses, effective_port(peer))
+        except BaseException:  # the event loop closes the socket, but the handshake may already have started
+            if tls is not None:
+                tls.abandon_handshake()
+            raise
+        return tls
+
+    async def _create_connection(self, protocol: asyncio.Protocol, addresses: Sequence[str], port: int) -> None:
+        try:
+            if len(addresses) == 1:
+                # uvloop needs less CPU time to open its own socket than to connect and adopt a Python socket.
+                await _loop().create_connection(lambda: protocol, addresses[0], port)
+                return
             with self._pool.extra_sockets(len(addresses) - 1) as in_parallel:
-                return await (_connect if in_parallel else _connect_sequentially)(addresses, port)
+                sock = await (_connect if in_parallel else _connect_sequentially)(addresses, port)
+            await _loop().create_connection(lambda: protocol, sock=sock)
         except OSError as error:
             raise_if_exhausted(error)
             raise_if_no_port(error, addresses, port)
             raise
 
-    async def _connect_via_proxy(
-        self, sock: socket.socket, proxy: httpx.URL, wait: CpuWait
-    ) -> Connection | RequestError:
-        tunnel = await self._attach(Tunnel(), sock, proxy, wait)
+    async def _connect_via_proxy(self, tunnel: Tunnel, proxy: httpx.URL, wait: CpuWait) -> Connection | RequestError:
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(tunnel.transport.abort)
             if rejection := await tunnel.open(authority(self._url), proxy_auth_header(proxy)):
@@ -148,20 +166,6 @@ class Dialer:
                 return _connection_error(error, authority(self._url), self._context)
             cleanup.pop_all()
             return connection
-
-    async def _attach(self, protocol: _Protocol, sock: socket.socket, peer: httpx.URL, wait: CpuWait) -> _Protocol:
-        """Returns `protocol`, connected through `sock`, with TLS if the peer's URL is https. Raises OSError."""
-        if peer.scheme == "https":
-            tls_protocol = TlsProtocol(protocol, self._peer(peer), self._handshakes, wait)
-            try:
-                await _loop().create_connection(lambda: tls_protocol, sock=sock)
-            except BaseException:  # the event loop closes the socket, but the handshake may already have started
-                tls_protocol.abandon_handshake()
-                raise
-            await tls_protocol.wait_for_handshake()
-        else:
-            await _loop().create_connection(lambda: protocol, sock=sock)
-        return protocol
 
     def _peer(self, url: httpx.URL) -> Peer:
         context = cast("ssl.SSLContext", self._context)  # never None for an https URL

@@ -163,16 +163,18 @@ class ProxyDialer(Dialer):
 
         No tenant input affects this step, so a failure raises ProxyDownError without needing a health check.
         """
-        step = "its name does not resolve"
+        tunnel, step = Tunnel(), "its name does not resolve"
         try:
             addresses = await self._proxy_context.resolver.resolve(host(self._proxy_url))
             step = "it accepts no connection"
-            sock = await self._open_socket(addresses, effective_port(self._proxy_url))
+            tls = await self._open_socket(tunnel, addresses, self._proxy_url, wait)
             step = "the TLS handshake with it failed"
-            return await self._attach(Tunnel(), sock, self._proxy_url, wait)
+            if tls is not None:
+                await tls.wait_for_handshake()
         except OSError as error:
             raise_if_exhausted(error)
             raise ProxyDownError(f"{step}: {describe_error(error)}") from None
+        return tunnel
 
 
 def _tunnel_if_open(task: asyncio.Task[Tunnel | TunnelRejection]) -> Tunnel | None:
