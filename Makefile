@@ -141,13 +141,13 @@ planted: test-mutation
 
 MEASURE = $(if $(QUICK),--length short) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY)) $(ARGS)
 
-bench: $(READY) ## compare the relay with a textbook queue and other job queues (options: QUICK=1 JOBS= JSON=1)
-	@exec $(BIN)/python -m benchmarks bench $(if $(JOBS),--jobs $(JOBS)) $(MEASURE)
+bench: $(READY) ## run all benchmarks that have published results (options: QUICK=1 ONLY= JOBS= JSON=1)
+	@exec $(BIN)/python -m benchmarks.launch bench $(if $(JOBS),--jobs $(JOBS)) $(MEASURE)
 
 # Some systems put the host's name into the environment as NAME.
 measure: NAME =
 measure: $(READY) ## list the benchmarks, or run one with NAME=lanes (options: QUICK=1 JSON=1 ONLY= ARGS=)
-	@exec $(BIN)/python -m benchmarks $(NAME) $(MEASURE)
+	@exec $(BIN)/python -m benchmarks.launch $(NAME) $(MEASURE)
 
 ### Releases
 
@@ -164,4 +164,3 @@ requirements: $(UV) ## regenerate the pinned requirements*.txt files (UPGRADE=1 
 	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra schemas --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
 	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
 	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o benchmarks/peers/requirements.txt
-	$(COMPILE) --group pyproject.toml:pgrelay -o benchmarks/peers/requirements-pgrelay.txt

@@ -23,12 +23,15 @@ import asyncio
 import importlib
 import inspect
 import json
+import platform
 import random
+import ssl
 import sys
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any, get_args, get_origin
 
 from benchmarks.catalog import BENCHMARKS, TESTS, listing
+from relay import __version__
 from tests.support.scenario import Length, length_name
 
 
@@ -96,6 +99,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--json", action="store_true", help="print the results as JSON on the last line")
     options = _options(parser, module.measure, rest)
     as_json = options.pop("json")
+    print(f"relay {__version__}, Python {platform.python_version()}, {ssl.OPENSSL_VERSION}", file=sys.stderr)
     if "seed" in options:
         print(f"repeat with --seed {options['seed']}", flush=True)
 

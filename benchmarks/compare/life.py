@@ -13,13 +13,12 @@ from typing import NamedTuple
 import psycopg
 
 from benchmarks.catalog import Figures
-from benchmarks.compare.deliveries import SHARES
 from benchmarks.kit import cpu
 from benchmarks.kit.counting_receiver import receiver
 from benchmarks.kit.drains import DrainRunner, wait_for_disconnects
 from benchmarks.kit.jobs import PAYLOAD
 from benchmarks.kit.side_runner import WARM_UP, MajorOption, SideRunner, instrumented_postgres, without_autovacuum
-from benchmarks.kit.sides import ONE_JOB_PER_LANE, PEERS, RELAY, SLOTS, Side, select_sides, system_names
+from benchmarks.kit.sides import ONE_JOB_PER_LANE, PEERS, RELAY, SHARES, SLOTS, Side, select_sides, system_names
 from benchmarks.peers.commands import Job
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -129,15 +128,6 @@ def print_table(found: Mapping[str, LifecycleCost]) -> None:
         costs = (*lifecycle, lifecycle.total)
         cells = [f"{cost.cpu_ms:10.3f}" for cost in costs] + [f"{cost.wal_bytes:10.0f}" for cost in costs]
         print(f"{name:24}{''.join(cells)}", flush=True)
-
-
-def columns(found: Mapping[str, LifecycleCost]) -> dict[str, Mapping[str, float]]:
-    """Returns the metrics on which the relay is compared with its peers, each keyed by system."""
-    total = {side.system: found[side.name].total for side in (RELAY, *PEERS)}
-    return {
-        "life_pg_cpu_ms": {system: round(cost.cpu_ms, 3) for system, cost in total.items()},
-        "life_wal_bytes": {system: round(cost.wal_bytes) for system, cost in total.items()},
-    }
 
 
 def measure(*, only: Sequence[str] = _SYSTEMS, postgres: MajorOption = "embedded", jobs: int = 10_000) -> Figures:

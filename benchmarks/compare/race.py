@@ -5,8 +5,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
 from benchmarks.catalog import Figures
-from benchmarks.compare.deliveries import paired_ratios
-from benchmarks.kit.comparison import Comparison
+from benchmarks.kit.comparison import Comparison, paired_ratios
 from benchmarks.kit.counting_receiver import receiver
 from benchmarks.kit.drains import DrainRunner
 from benchmarks.kit.release import compare_cpu

@@ -3,7 +3,8 @@
 pgbench inserts the jobs. The relay's jobs have entity keys unless `--unordered` is given, and graphile-worker's jobs
 are unordered. Each system has its own server, and the systems run in alternating rounds. CPU times and statement counts
 are per job, as medians of the rounds. Latency is measured from the start of the INSERT to the receiver, so it includes
-the producer's commit. Latency percentiles cover all rounds. A short run has a single one-second round.
+the producer's commit. Latency percentiles cover all rounds. A short run has a single one-second round. Unless
+`--against` is given, the relay also runs without its fast claim.
 
 Each system runs with one process and with three. The column "vs INSERT" is the CPU time of the senders and their
 backends, divided by the CPU time of the INSERT in the same round. It depends less on machine speed, so use it to
@@ -51,6 +52,9 @@ _READY = {
     "ours.py": "SELECT count(joined_at) = %s AND min(seen_at) >= max(joined_at) FROM outbox.replica",
     "peers/graphile.mjs": "SELECT count(*) >= %s FROM pg_stat_activity WHERE query ILIKE 'LISTEN%%'",
 }
+_WITHOUT_FAST_CLAIM = replace(
+    RELAY, name="relay without the fast claim", environment={"BENCH_PROGRAM": "benchmarks.replica.without_fast_claim"}
+)
 _HEADER = (
     "| commit (ms) | processes | jobs per second | system | achieved rate | CPU: senders (ms) | their backends (ms)"
     " | the INSERT (ms) | vs INSERT | statements | latency: p50 (ms) | p99 (ms) |"
@@ -192,7 +196,7 @@ def measure(
         sys.exit(f"cannot run the comparison: {SKIPPED_PEERS_NOTICE}")
     else:
         [other] = (each for each in PEERS if each.name == "graphile-worker")
-    sides = [side for side in (RELAY, other, release_side(release)) if side]
+    sides = [side for side in (RELAY, other, None if against else _WITHOUT_FAST_CLAIM, release_side(release)) if side]
     print(_HEADER, "|---" * (_HEADER.count("|") - 1) + "|", sep="\n")
     rates_per_s, report = list(map(int, only)), []
     commits_ms = COMMITS_MS if commit_ms is None else [commit_ms]

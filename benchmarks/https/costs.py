@@ -59,7 +59,7 @@ def measure_cost(drains: DrainRunner, jobs: int, rounds: int, *, undici: bool) -
         ours.append(drains.deliveries(RELAY, jobs, 500).client_ms)
         counts.append(fetch_counts(drains.url))
         if undici:
-            theirs.append(drains.bare("undici", jobs, 500).client_ms)
+            theirs.append(drains.bare_undici(jobs, 500).client_ms)
     return Cost(
         ms=statistics.median(ours),
         handshakes=statistics.median(each["handshakes"] for each in counts) / jobs,

@@ -4,11 +4,10 @@ import asyncio
 from dataclasses import asdict, dataclass
 
 from benchmarks.compare import idle, race
-from benchmarks.compare.deliveries import SHARES
 from benchmarks.https.costs import NEW, WARM
 from benchmarks.kit.drains import DrainRunner
 from benchmarks.kit.running import running_side
-from benchmarks.kit.sides import PEERS, RELAY, Side
+from benchmarks.kit.sides import PEERS, RELAY, SHARES, Side
 from benchmarks.kit.tls import CertChain
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres

@@ -99,7 +99,6 @@ def measure(*, length: Length, only: Sequence[str] = PARTS, release: ReleaseOpti
     if only is PARTS and length.is_short:  # `--only` was not given
         only = ["limits"]
     results: Figures = {"faults": [], "python": platform.python_version(), "openssl": ssl.OPENSSL_VERSION}
-    print(f"Python {results['python']}, {results['openssl']}")
     with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
         chain = CertChain.issue(sandbox.path)
         if "limits" in only:

@@ -1,5 +1,6 @@
 """Compares a case with its baseline in alternating rounds, because the machine's speed varies over time."""
 
+import itertools
 import statistics
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
@@ -50,6 +51,16 @@ def compare_pairs(name: str, unit: str, rounds: Sequence[tuple[float, float]]) -
     case, baseline = map(statistics.median, zip(*rounds, strict=True))
     ratios = [ours / other for ours, other in rounds]
     return Comparison(name, unit, case, baseline, statistics.median(ratios), ratios)
+
+
+def paired_ratios(baseline: Sequence[float], case: Sequence[float]) -> list[float]:
+    """Divides the mean of two consecutive baseline measurements by the case's measurement taken between them.
+
+    The speed of a shared machine drifts by a third within minutes, so measurements taken a minute apart are not
+    directly comparable.
+    """
+    adjacent = itertools.pairwise(baseline)
+    return [(before + after) / 2 / between for (before, after), between in zip(adjacent, case, strict=True)]
 
 
 def to_results(comparisons: Collection[Comparison]) -> Figures:

@@ -7,7 +7,6 @@ and recorded, so the results exclude import and startup time.
 
 import signal
 import subprocess
-import sys
 import time
 from dataclasses import dataclass
 
@@ -66,12 +65,10 @@ class DrainRunner:
         self.url = url
         self._chain = chain
 
-    def bare(self, client: str, jobs: int, payload_bytes: int, slots: int = SLOTS) -> DrainResult:
-        """Measures a bare loop, which only sends HTTP requests and has no database."""
-        arguments = map(str, (self.url, jobs, slots, payload_bytes))
-        program = [sys.executable, "-m", "benchmarks.bare", client]
-        if client == "undici":
-            program = [runtimes.node(), str(ROOT / "benchmarks/peers/undici.mjs")]
+    def bare_undici(self, jobs: int, payload_bytes: int) -> DrainResult:
+        """Measures a bare undici loop, which only sends HTTP requests and has no database."""
+        arguments = map(str, (self.url, jobs, SLOTS, payload_bytes))
+        program = [runtimes.node(), str(ROOT / "benchmarks/peers/undici.mjs")]
         environment = {**ENVIRONMENT, **(self._chain.environment if self._chain else {})}
         process = subprocess.Popen(
             [*program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment, cwd=ROOT
@@ -79,13 +76,13 @@ class DrainRunner:
         assert process.stdin is not None
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
-        self._verify_key_exchange(f"bare {client}", forget=True)
+        self._verify_key_exchange("bare undici", forget=True)
         before_s, started_s = cpu.process_cpu_s(process.pid), time.monotonic()
         process.stdin.write("go\n")
         process.stdin.flush()
         assert process.stdout.readline() == "done\n"
         result = DrainResult(
-            f"bare {client}", jobs, time.monotonic() - started_s, cpu.process_cpu_s(process.pid) - before_s
+            "bare undici", jobs, time.monotonic() - started_s, cpu.process_cpu_s(process.pid) - before_s
         )
         process.communicate()
         self._verify_key_exchange(result.side)

@@ -1,4 +1,4 @@
-"""Runs a system with a producer and an in-process receiver, for the trickle, traffic, idle, rest and hot benchmarks."""
+"""Runs a system with a producer and an in-process receiver, for the trickle, traffic, idle and rest benchmarks."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""The systems under test, called "sides": the relay, the textbook queue, and other job queues (peers)."""
+"""The systems under test, called "sides": the relay and other job queues (peers)."""
 
 import sys
 from collections.abc import Collection, Mapping, Sequence
@@ -11,7 +11,6 @@ from tests.support.program import ROOT
 
 SLOTS = 64
 _RELAY_UNDELIVERED = "SELECT count(*) FROM outbox.job WHERE status <> 'done'"
-_TEXTBOOK_UNDELIVERED = "SELECT count(*) FROM textbook.job WHERE status <> 'done'"
 
 
 @dataclass(frozen=True)
@@ -19,23 +18,20 @@ class Side:
     """One system under test, in one configuration.
 
     - `file` implements the system's benchmark commands.
-    - `left` is a query that counts its undelivered jobs, which are stored in `table`.
+    - `left` is a query that counts its undelivered jobs.
     - `claim` is an ILIKE pattern that matches only its claim statements in pg_stat_statements.
     - `lanes` is the number of entity keys: "each" for one per job, or empty for unordered jobs.
-    - `keys` is true if the system supports entity keys.
     - `kept` is a query that counts the rows left for retention to delete. It is empty if deliveries leave none.
     - `port` overrides the database port for the system's process. Its producer still connects directly.
-    - `python` overrides the interpreter, for a peer that needs its own environment.
+    - `python` overrides the interpreter.
     - `root` is the checkout whose code runs, using this checkout's installed packages.
     """
 
     name: str
     file: str
     left: str = _RELAY_UNDELIVERED
-    table: str = "outbox.job"
     claim: str = "%claims + %"
     lanes: str = ""
-    keys: bool = True
     kept: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
     port: int | None = None
@@ -66,19 +62,15 @@ class Side:
 
 RELAY = Side("relay, unordered", "ours.py", kept="SELECT count(*) FROM outbox.job")
 ONE_JOB_PER_LANE = replace(RELAY, name="relay, one job a lane", lanes="each")
-TWENTY_LANES = replace(RELAY, name="relay, 20 lanes", lanes="20")
-TEXTBOOK = Side("textbook, our table", "textbook.py", environment={"BENCH_TABLE": "ours"})
-LEAN_TEXTBOOK = Side("textbook, its own table", "textbook.py", _TEXTBOOK_UNDELIVERED, "textbook.job")
 _PEERS = (
     Side(
         "pgqueuer",
         "peers/pgqueuer.py",
         "SELECT count(*) FROM pgqueuer",
         claim="%available AS (%skip locked%",
-        keys=False,
         kept="SELECT count(*) FROM pgqueuer_log",
     ),
-    Side("faststream-outbox", "peers/faststream.py", "SELECT count(*) FROM outbox", claim="%skip locked%", keys=False),
+    Side("faststream-outbox", "peers/faststream.py", "SELECT count(*) FROM outbox", claim="%skip locked%"),
     Side(
         "procrastinate",
         "peers/procrastinate.py",
@@ -100,6 +92,8 @@ _PEERS = (
     ),
 )
 PEERS = tuple(peer for peer in _PEERS if runtimes.has_npm() or not peer.file.endswith(".mjs"))
+#: The fraction of the jobs that each slower system gets, so that all systems use a similar amount of CPU time.
+SHARES = {"pgqueuer": 0.5, "faststream-outbox": 0.3, "procrastinate": 0.1, "pg-boss": 0.5}
 SKIPPED_PEERS_NOTICE = (
     "" if runtimes.has_npm() else "graphile-worker and pg-boss are skipped, because npm is not installed"
 )

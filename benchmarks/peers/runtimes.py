@@ -1,4 +1,4 @@
-"""Installs the peers' runtimes into .cache on first use: separate Python virtualenvs, and Node.js."""
+"""Installs the peers' runtimes into .cache on first use: a separate Python virtualenv, and Node.js."""
 
 import functools
 import platform
@@ -8,10 +8,8 @@ from pathlib import Path
 
 from tests.support import external_tools
 from tests.support.cache import CACHE, ensure_cached
-from tests.support.pythons import pythons
 
 REQUIREMENTS = Path(__file__).parent / "requirements.txt"
-PGRELAY_REQUIREMENTS = REQUIREMENTS.with_name("requirements-pgrelay.txt")
 # Debian's Node.js is too old for these packages, so npm installs a newer one.
 NODE = f"node-linux-{({'x86_64': 'x64', 'aarch64': 'arm64'}).get(platform.machine(), platform.machine())}"
 PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "undici@8.14.1")
@@ -21,18 +19,6 @@ PACKAGES = (f"{NODE}@22.24.0", "graphile-worker@0.18.0", "pg-boss@12.40.0", "und
 def python() -> str:
     """Returns the interpreter of the peers' virtualenv. It is based on the relay's, so that both use one OpenSSL."""
     home = ensure_cached(CACHE / "peers", _install_python, version=f"{sys.version}\n{REQUIREMENTS.read_text()}")
-    return str(home / "bin/python")
-
-
-@functools.cache
-def pgrelay_python() -> str | None:
-    """Returns the interpreter of pgrelay's virtualenv, or None if no Python version that it supports is installed."""
-    found = {version: path for version, path in pythons().items() if version.startswith(("3.12.", "3.13."))}
-    if not found:
-        return None
-    version = max(found)
-    install = functools.partial(_install_python, base=str(found[version]), requirements=PGRELAY_REQUIREMENTS)
-    home = ensure_cached(CACHE / "peers-pgrelay", install, version=f"{version}\n{PGRELAY_REQUIREMENTS.read_text()}")
     return str(home / "bin/python")
 
 
@@ -48,12 +34,12 @@ def node() -> str:
     return str(home / "node_modules" / NODE / "bin/node")
 
 
-def _install_python(home: Path, base: str = sys.executable, requirements: Path = REQUIREMENTS) -> None:
-    subprocess.run([base, "-m", "venv", str(home)], check=True)
+def _install_python(home: Path) -> None:
+    subprocess.run([sys.executable, "-m", "venv", str(home)], check=True)
     pip = [str(home / "bin/python"), "-m", "pip", "install", "-qq", "--disable-pip-version-check"]
     # Use --no-deps, as the requirements file is complete. pip's resolver would reject the file whenever a package that
     # is required with extras has a newer release.
-    subprocess.run([*pip, "--no-deps", "--require-hashes", "-r", str(requirements)], check=True)
+    subprocess.run([*pip, "--no-deps", "--require-hashes", "-r", str(REQUIREMENTS)], check=True)
 
 
 def _install_node(home: Path) -> None:

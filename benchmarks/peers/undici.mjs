@@ -1,5 +1,5 @@
-// Baseline HTTP loop with undici and no database. It has the same interface as benchmarks/bare.py.
-// Arguments: URL JOBS SLOTS BYTES
+// Baseline HTTP loop with undici and no database. Arguments: URL JOBS SLOTS BYTES
+// It prints `ready` after a warm-up. For each line on stdin, it then sends JOBS requests and prints `done`.
 import { randomUUID } from "node:crypto";
 import { createInterface } from "node:readline";
 

@@ -23,7 +23,6 @@ from itertools import count
 import psycopg
 from psycopg import pq
 
-from benchmarks import textbook
 from benchmarks.catalog import Figures
 from benchmarks.kit import cpu
 from benchmarks.kit.jobs import PAYLOAD
@@ -44,6 +43,19 @@ _BASELINE_SCHEMA = 32
 # Commits are asynchronous, because a WAL flush would cost both sides the same and hide their difference.
 OPTIONS = {"synchronous_commit": "off", "fsync": "off", "autovacuum": "off", "checkpoint_timeout": "1h"}
 _ROLE = b"CREATE ROLE producer LOGIN IN ROLE outbox_producer"
+_TEXTBOOK_TABLE = b"""
+CREATE SCHEMA textbook;
+CREATE TABLE textbook.job (
+    id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    status text NOT NULL DEFAULT 'pending',
+    run_at timestamptz NOT NULL DEFAULT now(),
+    started_at timestamptz,
+    finished_at timestamptz,
+    idempotency_key uuid NOT NULL DEFAULT gen_random_uuid(),
+    payload json NOT NULL
+);
+CREATE INDEX job_pending ON textbook.job (run_at, id) WHERE status = 'pending';
+"""
 _GRANTS = b"GRANT USAGE ON SCHEMA textbook TO producer; GRANT INSERT ON textbook.job TO producer"
 _SUBSCRIBERS = b"""
 INSERT INTO outbox.destination (name, topics)
@@ -168,7 +180,7 @@ def _databases(postgres: Postgres) -> None:
     released = postgres.create_database("released")
     asyncio.run(migrate(released, load_migrations()[:_BASELINE_SCHEMA]))
     with psycopg.connect(released, autocommit=True) as connection:
-        for statement in (_ROLE, textbook.TABLE, _GRANTS, _SUBSCRIBERS):
+        for statement in (_ROLE, _TEXTBOOK_TABLE, _GRANTS, _SUBSCRIBERS):
             connection.execute(statement)
     few = postgres.create_database("few", template="released")
     asyncio.run(migrate(few))

@@ -3,12 +3,12 @@
 import json
 import signal
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+from benchmarks.catalog import Figures
 from benchmarks.kit.counting_receiver import receiver
-from benchmarks.kit.side_runner import SideRunner
+from benchmarks.kit.side_runner import SideRunner, instrumented_postgres
 from benchmarks.kit.sides import RELAY, SLOTS
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -23,7 +23,6 @@ _WATCHED_S = 5.0
 class MemoryUsage:
     """Resident memory in MiB, after startup and at the peak."""
 
-    case: str
     idle_mib: float
     peak_mib: float
 
@@ -45,7 +44,7 @@ def _measure_case(sandbox: Sandbox, postgres: Postgres, case: "_Case") -> Memory
         peak_mib = _rss_mib(process.pid, "VmHWM")
         with runner.connect() as connection:
             connection.execute("TRUNCATE outbox.job")  # discard the rest of the backlog before shutdown
-    return MemoryUsage(case.name, idle_mib, peak_mib)
+    return MemoryUsage(idle_mib, peak_mib)
 
 
 @dataclass(frozen=True)
@@ -82,7 +81,13 @@ _CASES = (
 )
 
 
-def measure_memory(sandbox: Sandbox, postgres: Postgres) -> Iterator[MemoryUsage]:
+def measure() -> Figures:
     """Measures memory with small-job backlogs, high concurrency, larger payloads, and 1 MiB payloads per budget."""
-    for case in _CASES:
-        yield _measure_case(sandbox, postgres, case)
+    print(f"Resident memory of a replica, in MiB:\n{'':44}{'idle':>6}{'peak':>6}")
+    results = {}
+    with Sandbox() as sandbox, instrumented_postgres(sandbox) as postgres:
+        for case in _CASES:
+            usage = _measure_case(sandbox, postgres, case)
+            print(f"{case.name:44}{usage.idle_mib:6.0f}{usage.peak_mib:6.0f}", flush=True)
+            results[case.name] = asdict(usage)
+    return results

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from relay.local.sandbox import Sandbox
-from tests.stress.leak.image_python import install_image_python
 from tests.stress.leak.receivers import Receivers
 from tests.stress.leak.workload import ROUND_JOBS, Workload
 from tests.support.certificate_authority import CertificateAuthority
 from tests.support.databases import connected
+from tests.support.image_python import image_python, virtualenv
 from tests.support.installation import Installation
 from tests.support.scenario import Length
 
@@ -50,7 +50,8 @@ async def test_peak_memory_and_descriptors_are_level_after_warm_up(
     rounds = int(os.environ.get("RELAY_TEST_LEAK_JOBS") or length(1_000_000, 5_000_000)) // ROUND_JOBS
     authority = CertificateAuthority(tmp_path / "ca")
     receivers = Receivers(authority, rounds * ROUND_JOBS, random.Random(seed))
-    installation = Installation(sandbox, tmp_path, new_database, python=str(install_image_python()))
+    python = virtualenv(image_python(), "requirements.txt")
+    installation = Installation(sandbox, tmp_path, new_database, python=str(python))
     began_s = time.monotonic()
     async with receivers.serve(), connected(new_database) as connection, installation:
         workload = Workload(installation, connection, receivers, authority)

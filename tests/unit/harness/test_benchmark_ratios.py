@@ -2,8 +2,8 @@
 
 import pytest
 
-from benchmarks.compare.deliveries import paired_ratios
 from benchmarks.compare.ordinary import CASES
+from benchmarks.kit.comparison import paired_ratios
 from benchmarks.kit.drains import DrainResult
 from benchmarks.kit.release import compare_cpu
 from benchmarks.produce.insert import Cost, compare_alternating

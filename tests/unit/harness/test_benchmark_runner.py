@@ -48,7 +48,7 @@ def test_without_a_name_each_benchmark_is_listed(capsys: Captured) -> None:
     [
         (["lane"], "no benchmark is named 'lane'; choose from: ordinary, "),
         (["sample"], "sample is a test now: .venv/bin/pytest tests/stress/cost_regression/"),
-        (["rate", "--length", "short"], "this benchmark has one length: leave out QUICK=1"),
+        (["wal", "--length", "short"], "this benchmark has one length: leave out QUICK=1"),
         (["echo", "--seed", "1"], "unrecognized arguments: --seed 1"),
         (["echo", "--only", "hot"], "invalid choice: 'hot'"),
     ],
