@@ -23,6 +23,7 @@ BENCHMARKS = {
     "traffic": Benchmark(
         "steady traffic of 20, 100 and 500 jobs per second, compared with graphile-worker", "compare.traffic"
     ),
+    "trickle": Benchmark("cost per job when traffic is too light for batching", "compare.trickle"),
     "https": Benchmark("HTTPS overhead, and the delays caused by many concurrent handshakes", "https.run"),
     "life": Benchmark("PostgreSQL's cost of inserting, delivering and deleting a job", "compare.life"),
     "runtimes": Benchmark("HTTPS throughput, compared with another Python and OpenSSL", "https.runtimes"),
@@ -45,7 +46,6 @@ BENCHMARKS = {
     # These have no published results. Tests or the benchmarks above run their code, except for `profile`.
     "race": Benchmark("throughput of the relay and another job queue, in alternating runs", "compare.race"),
     "idle": Benchmark("latency from commit to receiver on an idle system", "compare.idle"),
-    "trickle": Benchmark("cost per job when traffic is too light for batching", "compare.trickle"),
     "lanes": Benchmark("bursts, locked lanes, busy entities and the cost of ordering", "order.lanes"),
     "latest": Benchmark("a backlog of updates, with and without latest_only", "order.latest"),
     "retain": Benchmark(

@@ -16,29 +16,30 @@ from benchmarks.catalog import BENCHMARKS, Figures
 from tests.support.scenario import Length
 
 _SHORT = ("--length", "short")
-#: The options of each benchmark, in the order of the page.
+#: The options of each benchmark.
 PUBLISHED: dict[str, Sequence[str]] = {
-    "ordinary": (),
-    "traffic": (),
     "https": ("--only", "peers"),
-    "life": (),
     "runtimes": (),
+    "traffic": ("--only", "100", "500"),
+    "trickle": ("--only", "relay"),
+    "ordinary": (),
+    "life": (),
     "replicas": (),
     "rest": ("--only", "relay"),
     "libraries": (),
-    "memory": (),
-    "payloads": (),
-    "wal": (),
-    "insert": (),
-    "commits": _SHORT,
-    "kept": (),
-    "recurring": (),
-    "tracing": (),
-    "capture": _SHORT,
     "httpx": (),
+    "tracing": ("--only", "backlog"),
+    "insert": (),
+    "capture": _SHORT,
+    "commits": _SHORT,
     "tenants": _SHORT,
     "databases": _SHORT,
     "sleep": _SHORT,
+    "kept": (),
+    "memory": (),
+    "payloads": (),
+    "wal": (),
+    "recurring": (),
 }
 
 

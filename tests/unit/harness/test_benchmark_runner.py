@@ -46,7 +46,7 @@ def test_without_a_name_each_benchmark_is_listed(capsys: Captured) -> None:
 @pytest.mark.parametrize(
     ("words", "error"),
     [
-        (["lane"], "no benchmark is named 'lane'; choose from: ordinary, "),
+        (["lane"], "no benchmark is named 'lane'; choose from: bench, ordinary, "),
         (["sample"], "sample is a test now: .venv/bin/pytest tests/stress/cost_regression/"),
         (["wal", "--length", "short"], "this benchmark has one length: leave out QUICK=1"),
         (["echo", "--seed", "1"], "unrecognized arguments: --seed 1"),
