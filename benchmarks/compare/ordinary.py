@@ -46,7 +46,7 @@ TUNINGS: Mapping[str, Mapping[str, object]] = {
 class Case:
     """A backlog spread over `entities` entities (0 for unordered jobs), and the round-trip time to the database.
 
-    The backlog has `jobs_per_s` jobs per second of a round, which is more than any system delivers on two cores.
+    The backlog has `jobs_per_s` jobs per second of a round. The round ends early if a system is faster than that.
     With `order_bytes`, the payloads are realistic JSON of that size instead of 500-byte strings.
     """
 

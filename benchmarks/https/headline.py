@@ -32,7 +32,7 @@ def headline(
 ) -> dict[str, object]:
     """Compares throughput with the fastest peer on warm and on new connections, and idle latency on warm ones.
 
-    New connections are also compared with pgqueuer, the fastest peer that shares the relay's Python and OpenSSL.
+    New connections are also compared with pgqueuer, a peer that shares the relay's Python and OpenSSL.
     """
     sizes = _QUICK if quick else _FULL
     with WARM.drains(sandbox, postgres, chain) as drains:
