@@ -40,6 +40,8 @@ def receiver(delay_ms: float, chain: CertChain | None = None, *, resumes: bool =
     )  # fmt: skip
     try:
         assert process.stdout is not None
-        yield f"{'https' if chain else 'http'}://127.0.0.1:{process.stdout.readline().strip()}/"
+        port = process.stdout.readline().strip()
+        assert port, "the receiver did not start"
+        yield f"{'https' if chain else 'http'}://127.0.0.1:{port}/"
     finally:
         process.communicate()

@@ -8,7 +8,7 @@ from pathlib import Path
 _HANDSHAKE_RECORD = b"\x16"
 _KEY_SHARE = 51
 _GROUPS = {23: "P-256", 24: "P-384", 25: "P-521", 29: "X25519", 4588: "X25519MLKEM768"}
-#: The only key exchange that the server accepts. Every supported OpenSSL version offers it by default.
+#: The key exchange that the server selects. Every supported OpenSSL version offers it by default.
 KEY_EXCHANGE = "X25519"
 
 
@@ -17,7 +17,9 @@ def server_context(certificate: Path, *, resumes: bool) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_ecdh_curve(KEY_EXCHANGE)
+    # Early versions of Python 3.11 cannot select X25519. Their OpenSSL accepts the first key that the client offers.
+    with contextlib.suppress(ssl.SSLError):
+        context.set_ecdh_curve(KEY_EXCHANGE)
     if not resumes:
         context.num_tickets = 0
     return context

@@ -18,7 +18,7 @@ def test_handshake_storm_summary_uses_the_median_latency_but_reports_any_lost_jo
     assert (storm.p99_ms, storm.lost) == (800, 1)
 
 
-@pytest.mark.parametrize(("curve", "name"), [("X25519", "X25519"), ("secp384r1", "P-384")])
+@pytest.mark.parametrize(("curve", "name"), [("prime256v1", "P-256"), ("secp384r1", "P-384")])
 def test_key_exchange_is_parsed_from_the_server_hello(tmp_path: Path, curve: str, name: str) -> None:
     client, server = ssl.create_default_context(), CertChain.issue(tmp_path).server()
     client.set_ecdh_curve(curve)
