@@ -105,8 +105,8 @@ GRANT SELECT                         ON outbox.snapshot        TO outbox_relay;
 GRANT SELECT                         ON outbox.truncation      TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 
--- Only `relay check` reads this table.
-GRANT SELECT ON outbox.current_strict_mode TO outbox_relay;
+-- `relay check` reads the strict mode. Only pg_dump reads the second table.
+GRANT SELECT ON outbox.current_strict_mode, outbox.strict_commit TO outbox_relay;
 
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 -- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.

@@ -34,6 +34,7 @@ RELEASES = {
     "2c56cdf8": 68,
     "fe3902e5": 70,
     "b00b9494": 72,
+    "81e1e7b0": 75,
 }
 #: The releases whose schema is older than the current one.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}

@@ -142,6 +142,12 @@ async def test_reader_role_can_read_all_columns_of_every_table_except_endpoint(
     assert [table for table in tables if await is_denied(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
 
 
+async def test_relay_role_can_read_every_table_as_pg_dump_requires(connection: Connection, replica: Connection) -> None:
+    query = "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
+    tables = await column(connection, query)
+    assert [table for table in tables if await is_denied(replica, f"TABLE {table}")] == []
+
+
 async def test_reader_role_can_read_destination_and_replica_status(database: str) -> None:
     async with (
         Database(make_conninfo(database, user="schema_relay"), name="relay") as replica,
