@@ -25,6 +25,7 @@ INSERT = b"INSERT INTO outbox.job (topic, payload, max_attempts) VALUES ('order.
 KEYED = b"INSERT INTO outbox.job (topic, payload, idempotency_key) VALUES ('order.paid', '{}', 'order-42')"
 TIMER = b"SELECT outbox.schedule('reminder', %s, now() + %s::interval, '[1]', tenant => %s)"
 PASSWORD = "p%40ss-of-the-ci"
+STRICT = snippet("docs/produce/strict-mode.md", "pytest")
 LONE_JOB = """
 def test_a_lone_job_is_rejected(outbox, outbox_dsn):
     with pytest.raises(psycopg.IntegrityError, match="job_without_write"), psycopg.connect(outbox_dsn) as connection:
@@ -165,10 +166,9 @@ def test_documented_example_tests_pass(new_database: str, tmp_path: Path) -> Non
     for name, file in (("conftest", "conftest.py"), ("producer", "test_producer.py"), ("receiver", "test_receiver.py")):
         (tmp_path / file).write_text(snippet("docs/produce/testing.md", name))
     (tmp_path / "test_timers.py").write_text(snippet("docs/produce/testing.md", "timers"))
-    # Only these two modules are strict, so the receiver's lone job also shows that the mode ends with each test.
-    for name in ("test_producer.py", "test_timers.py"):
+    for name, addition in (("conftest.py", STRICT), ("test_producer.py", f"import pytest\n{LONE_JOB}")):
         with (tmp_path / name).open("a") as module:
-            module.write(f"import pytest\n{snippet('docs/produce/strict-mode.md', 'pytest')}{LONE_JOB}")
+            module.write(addition)
     (tmp_path / "shop.py").write_text(blocks("docs/receive/flask.md", "python")[0])
     with psycopg.connect(new_database) as connection:
         connection.execute(outbox_receiver.SCHEMA.encode())
@@ -177,7 +177,25 @@ def test_documented_example_tests_pass(new_database: str, tmp_path: Path) -> Non
     parts = {key: str(value) for key, value in conninfo_to_dict(new_database).items()}
     libpq = {"PGHOST": parts["host"], "PGPORT": parts["port"], "PGUSER": parts["user"], "PGDATABASE": parts["dbname"]}
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database, **libpq)
-    assert printed.splitlines()[-1].startswith("6 passed"), printed
+    assert printed.splitlines()[-1].startswith("5 passed"), printed
+
+
+@pytest.mark.parametrize(("database_mode", "test_mode"), [("off", "error"), ("error", "warn"), ("error", "off")])
+def test_the_databases_strict_mode_is_restored_after_a_test(
+    outbox: "Outbox", application: psycopg.Connection, database_mode: str, test_mode: str
+) -> None:
+    application.execute("SELECT outbox.set_strict_mode(%s)", [database_mode])
+    outbox.end()
+    outbox.begin(test_mode)
+    next_test(outbox)
+    try:
+        application.execute(INSERT)
+    except psycopg.IntegrityError:
+        mode = "error"
+    else:
+        mode = "off"
+    application.execute("SELECT outbox.set_strict_mode('off')")
+    assert mode == database_mode
 
 
 @pytest.mark.long
@@ -186,9 +204,10 @@ def test_documented_tenant_examples_pass_and_leave_no_endpoints_for_the_next_tes
 ) -> None:
     conftest, catalogue, tests = (snippet("docs/produce/testing.md", n) for n in ("conftest", "catalogue", "tenants"))
     (tmp_path / "conftest.py").write_text(conftest + catalogue)
+    (tmp_path / "test_strict_tenants.py").write_text(f"import pytest\n{STRICT}{tests}")
     (tmp_path / "test_tenants.py").write_text(tests + TENANTS)
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database)
-    assert printed.splitlines()[-1].startswith("4 passed"), printed
+    assert printed.splitlines()[-1].startswith("5 passed"), printed
 
 
 @pytest.mark.long
