@@ -20,6 +20,7 @@ from tests.support.schema.rows import connected
 
 ROLES = "CREATE ROLE outbox_producer; CREATE ROLE outbox_relay; CREATE ROLE outbox_reader"
 CAPTURE = "CREATE TABLE orders (id int PRIMARY KEY, account text); SELECT outbox.capture('orders')"
+READ_ONLY = "ALTER {} SET default_transaction_read_only = {}"
 GRANTEES = """
 SELECT DISTINCT refobjid::regrole::text FROM pg_shdepend
  WHERE deptype = 'a' AND dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) ORDER BY 1
@@ -87,6 +88,27 @@ async def test_check_has_no_warning_for_a_single_login_with_the_applications_url
     assert [each for each in results if each["level"] != "ok"] == []
     [privileges] = [each["sentence"] for each in results if each["subject"] == "privileges"]
     assert "single login without roles, so the application can change any job" in privileges
+
+
+@pytest.mark.parametrize(
+    ("database", "login", "is_blocked"), [("on", "off", False), ("off", "on", True), ("on", "on", True)]
+)
+async def test_check_reports_read_only_defaults_only_if_they_block_the_single_login(
+    owner_dsn, database, login, is_blocked
+) -> None:
+    await migrate(owner_dsn)
+    await run(owner_dsn, f"{READ_ONLY.format('DATABASE app', database)}; {READ_ONLY.format('ROLE owner', login)}")
+    assert ("RESET default_transaction_read_only" in relay(owner_dsn, "check").stdout) is is_blocked
+
+
+async def test_status_has_no_finding_if_the_single_login_overrides_a_read_only_database(owner_dsn) -> None:
+    await migrate(owner_dsn)
+    await run(owner_dsn, READ_ONLY.format("DATABASE app", "on"))
+    assert "database_read_only" in relay(owner_dsn, "status", "--json").stdout
+    writable = make_conninfo(owner_dsn, options="-c default_transaction_read_only=off")
+    await run(writable, READ_ONLY.format("ROLE owner", "off"))
+    status = relay(owner_dsn, "status", "--json")
+    assert (status.returncode, "database_read_only" in status.stdout) == (0, False)
 
 
 async def test_single_login_mode_grants_public_the_same_privileges_as_a_normal_install(owner_dsn, copy) -> None:

@@ -7,7 +7,7 @@
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   kind, table, name.
 WITH relay_table AS (
-    SELECT c.oid, c.relname::text AS name, c.relpersistence, c.reltoastrelid, c.relrowsecurity
+    SELECT c.oid, c.relname::text AS name, c.relpersistence, c.reltoastrelid, c.relrowsecurity, c.relowner
       FROM pg_class c
      WHERE c.relnamespace = to_regnamespace('outbox')
 ),
@@ -62,10 +62,12 @@ read_only AS (
      WHERE c.setting LIKE 'default_transaction_read_only=%%'
        AND s.setdatabase IN (0, (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()))
 ),
+-- The default is harmless only if every producer overrides it.
 database_default AS (
     SELECT \ir read_only_default.sql
-           AND NOT \ir producer_overrides_read_only.sql
-           AS is_read_only
+           AND (SELECT bool_and(producer.overrides_read_only)
+                  FROM \ir producer_logins.sql
+                       producer) IS NOT TRUE AS is_read_only
 )
 SELECT f.kind, f.on_table, f.name, false AS stops
   FROM (SELECT a.kind, 'job' AS on_table, a.name
@@ -117,6 +119,7 @@ SELECT f.kind, f.on_table, f.name, false AS stops
           FROM read_only r
          WHERE r.is_on
            AND (r.setrole = 0 AND (SELECT d.is_read_only FROM database_default d)
+                OR r.setrole IN (SELECT o.relowner FROM relay_table o WHERE o.name = 'one_login')
                 OR r.setrole IN (SELECT m.member FROM pg_auth_members m WHERE m.roleid = to_regrole('outbox_producer')))
          UNION ALL
         SELECT 'read-only server', '', ''

@@ -117,3 +117,18 @@ async def test_read_only_default_is_not_reported_while_a_producer_overrides_it(
             await web.wait_for_scrape(shows(0))
         finally:
             await admin.execute("DROP ROLE exempt_shop")
+
+
+async def test_check_reports_a_read_only_default_that_only_some_producers_override(installation, several):
+    [dsn] = several("north").values()
+    installation.configure({}, database={"dsn": dsn})
+    async with connected(dsn) as admin:
+        await admin.execute("CREATE ROLE exempt_batch LOGIN IN ROLE outbox_producer")
+        await admin.execute("CREATE ROLE blocked_shop LOGIN IN ROLE outbox_producer")
+        try:
+            await admin.execute("ALTER ROLE exempt_batch SET default_transaction_read_only = off")
+            await admin.execute(f"ALTER DATABASE {admin.info.dbname} SET default_transaction_read_only = on")
+            [line] = await read_only_lines(installation)
+        finally:
+            await admin.execute("DROP ROLE exempt_batch, blocked_shop")
+    assert "RESET default_transaction_read_only" in line
