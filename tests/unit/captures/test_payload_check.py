@@ -77,6 +77,9 @@ PREFIXED = {"path": "/upsert", "body": {"id": "page-{entity_id}"}}
 PUT_ROW = {**PUT, "body": "{$.row}"}
 DELETE_IN_TABLE = {**DELETE, "body": {"table": "{$.table}"}}
 IS_DELETED = {"path": "$.op", "eq": "deleted"}
+NO_UPDATES = ["pages.created", "pages.deleted"]
+IS_OR_WAS_PUBLIC = {"any": [ROW_PUBLIC, {"path": "$.old.public", "eq": True}]}
+PUT_TITLE = {**PUT, "body": {"title": "{$.row.title}"}}
 
 MISTAKES = {
     "filter without row": ({"filter": PUBLIC}, CHANGE, "every job of pages is discarded: use $.row.public"),
@@ -156,6 +159,12 @@ MISTAKES = {
     "misspelled entry": ({"requests": {"pages.*": PUT, "pages.delete": DELETE}}, {}, "pages.delete matches no topic"),
     "entry named like the statement": ({"requests": {"pages.insert": PUT}}, {}, "pages.insert matches no topic"),
     "delete entry with another name": ({"requests": {"pages.gone": DELETE}}, {}, "pages.gone matches no topic"),
+    "copy of a jsonb member without updates": (
+        mirror({**PUT, "body": {"color": "{$.extra.color}"}}, topics=NO_UPDATES), {}, "topics omits pages.updated"),
+    "copy of an array item without updates": (
+        mirror({**PUT, "body": {"tag": "{$.tags[0]|null}"}}, topics=NO_UPDATES), {}, "topics omits pages.updated"),
+    "transition passes without its column": (
+        mirror(PUT_TITLE, filter=IS_OR_WAS_PUBLIC), CHANGE, "move the condition to `when`"),
 }  # fmt: skip
 
 CORRECT = {
@@ -265,6 +274,16 @@ CORRECT = {
     "table named in the delete": (
         {"topics": ["*"], "requests": {"*": PUT, "pages.deleted": DELETE_IN_TABLE, "users.deleted": DELETE_IN_TABLE}},
         CHANGE),
+    "transition passes with its column": (mirror(PUT_ROW, filter=IS_OR_WAS_PUBLIC), CHANGE),
+    "transition passes with a generated column": (
+        mirror({**PUT, "body": {"listed": "{$.row.listed}"}},
+               filter={"any": [{"path": f"$.{row}.state", "eq": "live"} for row in ("row", "old")]}), CHANGE),
+    "transition passes with the source column": (
+        mirror({**PUT, "body": {"state": "{$.row.state}"}},
+               filter={"any": [{"path": f"$.{row}.listed", "eq": True} for row in ("row", "old")]}), CHANGE),
+    "transition makes the receiver reload": (mirror(notice("/reindex"), filter=IS_OR_WAS_PUBLIC), CHANGE),
+    "transition deletes": (
+        mirror({**PUT_TITLE, "when": ROW_PUBLIC, "otherwise": DELETE}, filter=IS_OR_WAS_PUBLIC), CHANGE),
 }  # fmt: skip
 
 

@@ -83,7 +83,7 @@ def _omitted_key_warning(write: Request, primary_key: str | None, *, is_mirrored
     # A message that only mentions a few columns, such as a chat notification, does not need to identify its row.
     if not (is_mirrored or any(value.kind == "object" for value in _sent_values(write))):
         return None
-    known = {*sent_columns(write), capture.tenant}  # the tenant is also sent in a header
+    known = {*_sent_columns(write), capture.tenant}  # the tenant is also sent in a header
     if any(known.issuperset(key) for key in (capture.key, *table.unique_keys)):
         return None
     alternative = "" if primary_key else ", or put {entity_id} in the request's path, query or body"
@@ -132,7 +132,7 @@ def _other_id_warning(write: Request, primary_key: str | None, delete: Request) 
         is_same = is_deleted(written_id) or any(is_deleted(text) for _, text in _body_texts(write) if "{" in text)
     else:
         # The id is unknown, but a receiver cannot find a document by a value that no write has sent.
-        has_key = len(capture.key) == 1 and capture.key[0] in sent_columns(write)
+        has_key = len(capture.key) == 1 and capture.key[0] in _sent_columns(write)
         is_same = has_key or bool(_entity_field(write)) or not _sent_values(write)
         written_id = None
     if is_same:
@@ -208,12 +208,21 @@ def _sent_values(request: Request) -> list[Value]:
     return [value for path in paths if path is not None and (value := request.payload.find(path))]
 
 
-def sent_columns(request: Request) -> set[str | None]:
-    """Returns the columns that the request's body always contains. None stands for values that are not columns."""
+def _nested_values(request: Request) -> list[Value]:
     values = _sent_values(request)
     for value in values:  # also visits the members that the loop appends
         values.extend(value.members.values())
-    return {value.column for value in values if value.presence == "always"}
+    return values
+
+
+def _sent_columns(request: Request) -> set[str | None]:
+    """Returns the columns that the request's body always contains. None stands for values that are not columns."""
+    return {value.column for value in _nested_values(request) if value.presence == "always"}
+
+
+def copied_columns(request: Request) -> set[str]:
+    """Returns the columns that an update can change and that the body reads, even in part, as in `$.attrs.color`."""
+    return {value.column for value in _nested_values(request) if value.column} - request.payload.table.identity_columns
 
 
 def _document(request: Request) -> object:

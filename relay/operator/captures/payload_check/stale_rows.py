@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from relay.model.destination import Destination
 from relay.model.filter import Junction, Predicate
 from relay.operator.captures.payload_check.corrections import quote_columns
-from relay.operator.captures.payload_check.documents import sent_columns
+from relay.operator.captures.payload_check.documents import copied_columns
 from relay.operator.captures.payload_check.evaluation import path_tests
 from relay.operator.captures.payload_check.payloads import Payload
 from relay.operator.captures.payload_check.subscriptions import (
@@ -26,11 +26,12 @@ def check_filtered_rows(destination: Destination, subscriptions: Sequence[Subscr
         for entry in destination.requests
     )
     deletes_changeable_rows = any(
-        _changeable_columns(destination.filter.predicate, payload) - _previous_columns(destination.filter.predicate)
+        column not in _previous_columns(destination.filter.predicate) or _hides_change(subscription, column)
         for subscription in subscriptions
         if any(request.is_delete for request in subscription.requests())
         for payload in subscription.payloads
         if payload.event != "deleted"
+        for column in _changeable_columns(destination.filter.predicate, payload)
     )
     if deletes_other_jobs or deletes_changeable_rows:
         yield (
@@ -60,6 +61,18 @@ def _previous_columns(predicate: Predicate) -> set[str | int]:
         return set()
     paths = (test.path for test in path_tests(predicate))
     return {path[1] for path in paths if len(path) > 1 and path[0] in ("old", "old_record")}
+
+
+def _hides_change(subscription: Subscription, column: str) -> bool:
+    """Whether updates rewrite the document without the column, so that the receiver cannot filter by it either."""
+    columns = subscription.table.columns
+    # A generated column and its sources can stand in for each other.
+    related = {column, *columns[column].sources, *(name for name in columns if column in columns[name].sources)}
+    return any(
+        (copied := copied_columns(each)) and copied.isdisjoint(related)
+        for each in subscription.requests()
+        if each.payload.event == "updated" and not each.is_delete and not subscription.entry(each.payload).when
+    )
 
 
 def _check_changed(subscription: Subscription) -> Iterator[str]:
@@ -97,8 +110,7 @@ def _check_missing_topics(subscription: Subscription) -> Iterator[str]:
 def _depends_on_updates(subscription: Subscription) -> bool:
     """Whether an update can outdate the receiver's copy, which it cannot if the copy consists of only the key."""
     writes = [each for each in subscription.requests() if not each.is_delete]
-    identity = {None, *subscription.table.identity_columns}
-    return any(subscription.entry(each.payload).when or sent_columns(each) - identity for each in writes)
+    return any(subscription.entry(each.payload).when or copied_columns(each) for each in writes)
 
 
 def _check_unconditional_writes(subscription: Subscription) -> Iterator[str]:
