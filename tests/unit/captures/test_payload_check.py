@@ -165,6 +165,16 @@ MISTAKES = {
         mirror({**PUT, "body": {"tag": "{$.tags[0]|null}"}}, topics=NO_UPDATES), {}, "topics omits pages.updated"),
     "transition passes without its column": (
         mirror(PUT_TITLE, filter=IS_OR_WAS_PUBLIC), CHANGE, "move the condition to `when`"),
+    **{f"write entry named {name}": (
+        {"requests": {f"pages.{name}": PUT, "pages.deleted": DELETE}}, {}, f"pages.{name} matches no topic")
+       for name in ("upsert", "upserted", "saved", "added", "write", "new")},
+    "misnamed write entry that posts": (
+        {"requests": {"pages.upsert": indexed("id"), "pages.deleted": DELETE}}, {}, "pages.upsert matches no topic"),
+    "misnamed delete entry that posts": (
+        {"requests": {"pages.created": PUT, "pages.updated": PUT, "pages.purged": BATCH_DELETE}}, {},
+        "pages.purged matches no topic"),
+    "null inside the document": (
+        {"requests": {"*": {**PUT, "body": {"doc": "{$.record}"}}}}, SUPABASE, "sends pages.deleted as PUT"),
 }  # fmt: skip
 
 CORRECT = {
@@ -284,6 +294,22 @@ CORRECT = {
     "transition makes the receiver reload": (mirror(notice("/reindex"), filter=IS_OR_WAS_PUBLIC), CHANGE),
     "transition deletes": (
         mirror({**PUT_TITLE, "when": ROW_PUBLIC, "otherwise": DELETE}, filter=IS_OR_WAS_PUBLIC), CHANGE),
+    "application write with a mirror": ({"requests": {**mirror()["requests"], "pages.saved": PUT}}, {}),
+    "application write with webhooks": ({"requests": {"pages.saved": PUT}}, {}),
+    "application write below the document": (
+        {"requests": {"pages.saved": {**PUT, "path": "/{entity_id}/saved"}, "pages.deleted": DELETE}}, {}),
+    "application notice with a mirror": (
+        {"requests": {"pages.saved": {"path": "/saved"}, "pages.deleted": DELETE}}, {}),
+    "application delete with webhooks": ({"requests": {"pages.purged": BATCH_DELETE}}, {}),
+    "application delete with a mirror": (
+        {"requests": {"pages.*": {**DELETE, "when": IS_DELETED, "otherwise": PUT}, "pages.purged": BATCH_DELETE}},
+        CHANGE),
+    "null member in Firebase": (
+        {"requests": {"*": {**PUT, "path": "/{entity_id}.json", "body": {"doc": "{$.record}"}}}}, SUPABASE),
+    "null member in a merge patch": (
+        {"requests": {"*": {**PUT, "method": "PATCH", "body": {"doc": "{$.record}"}}}}, SUPABASE),
+    "record and old_record": (
+        {"requests": {"*": {**PUT, "body": {"new": "{$.record}", "old": "{$.old_record}"}}}}, SUPABASE),
 }  # fmt: skip
 
 

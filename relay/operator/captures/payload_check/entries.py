@@ -6,8 +6,10 @@ from collections.abc import Iterator, Sequence
 from relay.model.body import BodyField
 from relay.model.destination import RequestTemplate
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload
-from relay.operator.captures.payload_check.subscriptions import Request, Subscription
+from relay.operator.captures.payload_check.subscriptions import Request, Subscription, is_delete
 from relay.rules.matching.topics import matches
+from relay.rules.requests.document_api import is_document_request
+from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE
 from relay.text.counts import join_names
 
 # Names that people give each event of a capture.
@@ -16,6 +18,8 @@ _EVENT_NAMES = {
     "updated": ("updated", "changed", "modified"),
     "deleted": ("deleted", "removed", "destroy", "destroyed"),
 }
+# These names also suit an application's own topics, so they need further evidence.
+_WRITE_NAMES = ("upsert", "upserted", "save", "saved", "add", "added", "write", "written", "new", "put")
 _MIN_SIMILARITY = 0.85
 
 
@@ -33,7 +37,7 @@ def _check_unused_entries(subscription: Subscription, tables: Sequence[CapturedT
     for entry in sorted(destination.requests, key=lambda each: each.topic):
         pattern = entry.topic
         is_used = pattern in destination.topics or any(matches([pattern], topic) for topic in captured)
-        if not is_used and any(_is_meant_for(entry, payload) for payload in without_entry):
+        if not is_used and any(_is_meant_for(entry, payload, subscription) for payload in without_entry):
             sent = join_names([f"{each.topic} as {subscription.entry(each).method}" for each in without_entry])
             yield (
                 f"requests.{pattern} matches no topic of the captured table {table.name}, so the relay sends {sent}: "
@@ -41,14 +45,27 @@ def _check_unused_entries(subscription: Subscription, tables: Sequence[CapturedT
             )
 
 
-def _is_meant_for(entry: RequestTemplate, payload: Payload) -> bool:
+def _is_meant_for(entry: RequestTemplate, payload: Payload, subscription: Subscription) -> bool:
     """Whether an entry misnames the payload's topic. Otherwise, it is for an application's topic with that prefix."""
     prefix = f"{payload.table.capture.topic}."
     if not entry.topic.startswith(prefix):
         return False
     name = entry.topic.removeprefix(prefix).lower()
     is_similar = difflib.get_close_matches(name, _EVENT_NAMES[payload.event], cutoff=_MIN_SIMILARITY)
-    return bool(is_similar) or (payload.event == "deleted" and entry.method == "DELETE")
+    if is_similar or (payload.event == "deleted" and entry.method == "DELETE"):
+        return True
+    if subscription.entry(payload) is not DEFAULT_TEMPLATE:
+        return False
+    # The entry is the missing half of a mirror, which has an entry for only its writes or only its deletes.
+    deletes = is_delete(entry, subscription.destination)
+    if payload.event == "deleted":
+        return deletes and any(_is_document_write(each.template) for each in subscription.requests())
+    return not deletes and subscription.is_mirror and name in _WRITE_NAMES and _is_document_write(entry)
+
+
+def _is_document_write(template: RequestTemplate) -> bool:
+    """Whether a request that is not a delete writes a document, and not a resource such as `/{entity_id}/saved`."""
+    return is_document_request(template.method, template.path) and "{entity_id}/" not in template.path
 
 
 def _check_delete_entry(subscription: Subscription) -> Iterator[str]:
@@ -89,6 +106,10 @@ def _stores_deleted_row(write: Request) -> bool:
     if template.body is None:
         return write.payload.root is None
     names = {part.name for part in template.body.parts if isinstance(part, BodyField)}
-    # `record` is null in a delete event. Some stores take that as a delete, but a null has no primary key.
-    rows = {"$.row", "$.record"} if has_primary_key else {"$.row"}
+    # `record` is null in a delete event. Some stores take a null body as a delete, but a null has no primary key.
+    # A null member is removed by a merge patch, and by Firebase, whose paths end with `.json`.
+    is_firebase = template.path.partition("?")[0].endswith(".json")
+    stores_null_member = template.method == "PUT" and len(template.body.parts) > 1 and not is_firebase
+    stores_null = has_primary_key or (stores_null_member and "$.old_record" not in names)
+    rows = {"$.row", "$.record"} if stores_null else {"$.row"}
     return bool(names & rows) and not names & {"$", "$.op", "$.type", "topic", "payload_text"}
