@@ -261,3 +261,29 @@ CASES |= {
         _IN_FIELD[1],
     ),
 }
+
+_MAPPED_UNION = _UNION | _discriminator(card="Card", transfer="Transfer")
+CASES |= {
+    **{
+        f"mapped union of subtypes of a base with {name}": Case(
+            _document(_MAPPED_UNION, Payment=base, **_SUBTYPES), _LOWERCASE[0], [CARD, TRANSFER, *_LOWERCASE[1]]
+        )
+        for name, base in {
+            "no mapping": _BASE,
+            "a partial mapping": _BASE | _discriminator(card="Card"),
+            "a list": _BASE | _UNION,
+        }.items()
+    },
+    "subtype that an unused union maps": Case(
+        _document(_ref("Card"), Payment=_BASE, Unused=_MAPPED_UNION, **_SUBTYPES), [CARD | {"method": "card"}], [CARD]
+    ),
+    "unions that map one tag to different subtypes": Case(
+        _document(
+            record(**{name: {"oneOf": [_ref(name)], **_discriminator(main=name)} for name in _SUBTYPES}),
+            Payment=_BASE,
+            **_SUBTYPES,
+        ),
+        [{"Card": CARD | {"method": "main"}, "Transfer": TRANSFER | {"method": "main"}}],
+        [{"Card": CARD, "Transfer": TRANSFER}],
+    ),
+}

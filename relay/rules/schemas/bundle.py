@@ -8,6 +8,7 @@ import contextlib
 import graphlib
 import itertools
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -83,13 +84,14 @@ class _Bundler:
         self._definition_links = {name: link for name, link, _ in definitions}
 
     def run(self, *, use_discriminators: bool) -> TopicSchema:
-        components = self._result.components
+        components, sources = self._result.components, list[Any]()
         while self._pending:
-            schema = self._pending.pop()
+            sources.append(schema := self._pending.pop())
             components[self._names[id(schema)]] = self._convert(schema)
         if use_discriminators and any(map(tag_field, walk(*components.values()))):
             names = {self._names[id(each)]: name for name, each in self._definitions if id(each) in self._names}
-            DiscriminatorResolver(components, names, set(self._find_parents()), self._derive_name).run()
+            parents, mapped_tags = set(self._find_parents()), self._find_mapped_tags(sources)
+            DiscriminatorResolver(components, names, parents, mapped_tags, self._derive_name).run()
         remove_access_modes(components)
         allow_null_in_unions(components)
         for node in walk(*components.values()):
@@ -108,6 +110,18 @@ class _Bundler:
                         parent = self._find(member["$ref"], self._bases.get(id(definition), self._root_base))
                         if id(parent) in self._names:
                             yield self._names[id(parent)]
+
+    def _find_mapped_tags(self, sources: list[Any]) -> dict[str, list[tuple[str, str]]]:
+        """Returns each field's (tag, component) pairs from all mappings in `sources` and in unused definitions."""
+        found = defaultdict[str, dict[tuple[str, str], None]](dict)
+        for node in walk(*sources, *(definition for _, definition in self._definitions)):
+            if (field := tag_field(node)) and isinstance(mapping := node["discriminator"].get("mapping"), dict):
+                for tag, link in mapping.items():
+                    with contextlib.suppress(ValueError):  # an unused definition may be broken
+                        target = self._find(*self._locate_tag(link, self._bases.get(id(node), self._root_base)))
+                        if id(target) in self._names:
+                            found[field][tag, self._names[id(target)]] = None
+        return {field: list(pairs) for field, pairs in found.items()}
 
     def _derive_name(self, component: str, suffix: str) -> str:
         name = unique_name(f"{component} {suffix}", self._taken)
@@ -141,16 +155,20 @@ class _Bundler:
         match result.get("discriminator"):
             case {"mapping": dict(mapping)}:
                 # For a nested union, Pydantic writes a schema in place of the reference.
-                links = {tag: self._link_tag(to, base) for tag, to in mapping.items() if not isinstance(to, dict)}
+                links = {
+                    tag: self._link(*self._locate_tag(to, base))
+                    for tag, to in mapping.items()
+                    if not isinstance(to, dict)
+                }
                 result["discriminator"] = {**result["discriminator"], "mapping": links}
         separate_fields(result)
         return convert_nullable(result)
 
-    def _link_tag(self, target: Any, base: str) -> str:
-        """Like `_link`, for a value in a discriminator's mapping, which may also be the name of a definition."""
+    def _locate_tag(self, target: Any, base: str) -> tuple[Any, str]:
+        """Returns the reference and base URI for a value in a mapping, which may also be the name of a definition."""
         if isinstance(target, str) and target in self._definition_links:
-            return self._link(self._definition_links[target], self._root_base)
-        return self._link(target, base)
+            return self._definition_links[target], self._root_base
+        return target, base
 
     def _link(self, reference: Any, base: str) -> str:
         """Makes the target of `reference` a component, and returns the new reference."""

@@ -7,7 +7,7 @@ generators agree. A discriminator remains only on a union, with a complete mappi
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
 from relay.rules.schemas.traversal import (
@@ -44,8 +44,9 @@ class DiscriminatorResolver:
     """Changes `components` in place.
 
     `original_names` has the names that the components had as definitions. `parents` are the components that have
-    subtypes, including unused subtypes, which are not components. `derive_name` takes a component's name and a suffix,
-    and returns the name for a new component.
+    subtypes, including unused subtypes, which are not components. `mapped_tags` has the tags and components that any
+    mapping pairs, by field. `derive_name` takes a component's name and a suffix, and returns the name for a new
+    component.
     """
 
     def __init__(
@@ -53,11 +54,13 @@ class DiscriminatorResolver:
         components: dict[str, Any],
         original_names: Mapping[str, str],
         parents: set[str],
+        mapped_tags: Mapping[str, list[tuple[str, str]]],
         derive_name: Callable[[str, str], str],
     ) -> None:
         self._components = components
         self._original_names = dict(original_names)
         self._parents = parents
+        self._mapped_tags = mapped_tags
         self._derive_name = derive_name
 
     def run(self) -> None:
@@ -83,21 +86,25 @@ class DiscriminatorResolver:
                 node.pop("discriminator", None)
             return
         mapping = {tag: name for node in family.values() for tag, name in _mapping(node).items()}
+        # A subtype's tag is written into the subtype, so it must agree with the unions outside the hierarchy.
+        outside = [
+            (tag, name) for tag, name in self._mapped_tags.get(field, []) if name in family and tag not in mapping
+        ]
         for node in family.values():
             node.pop("discriminator", None)
         listed = [referenced_name(each) for node in family.values() for each in _members(node, *UNIONS)]
         if not mapping and family.keys().isdisjoint(listed):
             # Nothing lists the subtypes, so a parent must also accept the tags of those that are not exported.
             parents = self._parents | children.keys()
-            self._tag_components([name for name in subtypes if name not in parents], field)
+            self._tag_components([name for name in subtypes if name not in parents], field, outside)
             return
         concrete = self._extract_bases([name for name in family if name in children], family)
         if base not in mapping.values() and base not in members:
             del concrete[base]
         others = [name for name in dict.fromkeys([*members, *mapping.values()]) if name and name not in family]
         concrete |= {name: name for name in others}
-        mapping = {tag: concrete[name] for tag, name in mapping.items()}
-        variants = dict(zip(concrete, self._find_tags(_links(*concrete.values()), field, mapping), strict=True))
+        pairs = [(tag, concrete[name]) for tag, name in (*mapping.items(), *outside) if name in concrete]
+        variants = dict(zip(concrete, self._find_tags(_links(*concrete.values()), field, pairs), strict=True))
         for name, variant in variants.items():
             if name in family and self._lacks_tags(variant):
                 _write_tags(self._components[concrete[name]], variant)
@@ -109,11 +116,11 @@ class DiscriminatorResolver:
             self._components[parent] = {
                 **{key: family[parent][key] for key in ("title", "description") if key in family[parent]},
                 keyword: _links(*(concrete[name] for name in names)),
-                "discriminator": {"propertyName": field, "mapping": mapping},
+                "discriminator": {"propertyName": field, "mapping": dict(pairs)},
             }
 
-    def _tag_components(self, names: list[str], field: str) -> None:
-        for variant in filter(self._lacks_tags, self._find_tags(_links(*names), field, {})):
+    def _tag_components(self, names: list[str], field: str, mapping: Collection[tuple[str, str]]) -> None:
+        for variant in filter(self._lacks_tags, self._find_tags(_links(*names), field, mapping)):
             _write_tags(self._components[referenced_name(variant.node)], variant)
 
     def _extract_bases(self, parents: list[str], family: dict[str, Node]) -> dict[str, str]:
@@ -148,7 +155,7 @@ class DiscriminatorResolver:
                 if targets and not is_own_target and node.keys().isdisjoint({"$ref", "allOf", *UNIONS}):
                     node["oneOf"] = _links(*targets)
                 members = _members(node, "oneOf") or _members(node, "anyOf")
-                unions.append((node, self._find_tags(members, field, mapping)))
+                unions.append((node, self._find_tags(members, field, mapping.items())))
         self._tag_variants([variant for _, variants in unions for variant in variants])
         # Generators take any `allOf` with a discriminator in it for a subtype, and invent a tag from its name.
         extended = {
@@ -163,14 +170,14 @@ class DiscriminatorResolver:
             else:
                 del node["discriminator"]
 
-    def _find_tags(self, members: list[Node], field: str, mapping: Mapping[str, str]) -> list[_Variant]:
+    def _find_tags(self, members: list[Node], field: str, mapping: Collection[tuple[str, str]]) -> list[_Variant]:
         parts = [collect_parts(member, self._components) for member in members]
         declared = [field_values(each, field, self._components) for each in parts]
         counts = Counter(_as_key(value) for values in declared for value in values)
         variants = []
         for member, member_parts, values in zip(members, parts, declared, strict=True):
             name = referenced_name(member)
-            tags = [tag for tag, target in mapping.items() if target == name]
+            tags = [tag for tag, target in mapping if target == name]
             tags = tags or list(filter(None, [self._original_names.get(name)]))
             is_unshared = len(counts) > len(values) and all(counts[_as_key(value)] == 1 for value in values)
             if len(values) == 1 or (values and is_unshared):
