@@ -79,6 +79,16 @@ class Second(BaseModel):
     b: str
 
 
+class AliasedCard(BaseModel):
+    payment_method: Literal["Card"] = Field(serialization_alias="method")
+    last4: str
+
+
+class AliasedTransfer(BaseModel):
+    payment_method: Literal["Transfer"] = Field(serialization_alias="method")
+    iban: str
+
+
 class Instant(Transfer):
     speed: Literal["instant"]
 
@@ -285,5 +295,13 @@ CASES |= {
         ),
         [{"Card": CARD | {"method": "main"}, "Transfer": TRANSFER | {"method": "main"}}],
         [{"Card": CARD, "Transfer": TRANSFER}],
+    ),
+}
+
+_Aliased = Annotated[AliasedCard | AliasedTransfer, Field(discriminator="payment_method")]
+CASES |= {
+    "Pydantic serialization alias": Case(TypeAdapter(_Aliased).json_schema(mode="serialization"), *PAYMENTS),
+    "tag that no variant declares": Case(
+        _document(_MAPPED_UNION, Card=record(last4=STRING), Transfer=record(iban=STRING)), *_LOWERCASE
     ),
 }

@@ -175,7 +175,7 @@ class DiscriminatorResolver:
         declared = [field_values(each, field, self._components) for each in parts]
         counts = Counter(_as_key(value) for values in declared for value in values)
         variants = []
-        for member, member_parts, values in zip(members, parts, declared, strict=True):
+        for member, own, values in zip(members, parts, declared, strict=True):
             name = referenced_name(member)
             tags = [tag for tag, target in mapping if target == name]
             tags = tags or list(filter(None, [self._original_names.get(name)]))
@@ -184,10 +184,20 @@ class DiscriminatorResolver:
                 tags = values
             elif values:  # an enum of all tags, which the variants share
                 tags = [value for value in values if _as_key(value) in tags]
-            elif not _has_string_field(member_parts, field, self._components):
+            elif self._is_aliased(own, field, tags) or not _has_string_field(own, field, self._components):
                 tags = []
             variants.append(_Variant(member, field, tags))
         return variants
+
+    def _is_aliased(self, parts: list[Node], field: str, tags: list[str]) -> bool:
+        """Whether `field` is undeclared and another field has its `tags`, as with Pydantic's serialization aliases.
+
+        Any other undeclared field counts as the tag field, because some serializers add the tag themselves.
+        """
+        names = {name for part in parts for name in properties_of(part)}
+        return field not in names and any(
+            set(map(_as_key, field_values(parts, name, self._components))) == set(tags) for name in names
+        )
 
     def _lacks_tags(self, variant: _Variant) -> bool:
         parts = collect_parts(variant.node, self._components)
