@@ -284,6 +284,11 @@ CASES |= {
             "a list": _BASE | _UNION,
         }.items()
     },
+    "base that lists itself": Case(
+        _document(_ref("Payment"), Payment=_BASE | _discriminator(Payment="Payment", Card="Card"), **_SUBTYPES),
+        [{"method": "Payment"}, CARD],
+        [{"method": "Card"}],
+    ),
     "subtype that an unused union maps": Case(
         _document(_ref("Card"), Payment=_BASE, Unused=_MAPPED_UNION, **_SUBTYPES), [CARD | {"method": "card"}], [CARD]
     ),
