@@ -310,3 +310,15 @@ CASES |= {
         _document(_MAPPED_UNION, Card=record(last4=STRING), Transfer=record(iban=STRING)), *_LOWERCASE
     ),
 }
+
+CASES |= {
+    "nullable as a member of allOf": Case(
+        _document(record(a={"allOf": [_ref("Card"), _NULLABLE | {"description": "A card."}]}), **_OPEN),
+        [{"a": None}, {"a": CARD}],
+        [{"a": TRANSFER}, {"a": 1}],
+    ),
+    "nullable as a member of oneOf": Case(
+        _document(record(a={"oneOf": [*_MEMBERS, _NULLABLE]}), **_OPEN), [{"a": None}, *_IN_FIELD[0]], [{"a": 1}]
+    ),
+    "nullable without a type": Case(record(a=_NULLABLE), [{"a": None}, {"a": 1}], [{}]),
+}

@@ -12,6 +12,7 @@ def convert_nullable(node: Node) -> Node:
 
     `nullable: true` remains as a marker until `allow_null_in_unions` removes it.
     """
+    node = _convert_nullable_members(node)
     result = {key: value for key, value in node.items() if key != "nullable"}
     if node.get("nullable") is not True:
         return result
@@ -22,6 +23,24 @@ def convert_nullable(node: Node) -> Node:
         if result.get(key) and null not in as_list(result[key]):
             result[key] = [*as_list(result[key]), null]
     return result | {"nullable": True}
+
+
+def _convert_nullable_members(node: Node) -> Node:
+    """Reads a member `{nullable: true}` of `allOf` or `oneOf` as "or null", which is how zod-to-openapi means it.
+
+    In `anyOf`, the same member can also stand for any value, so it is unchanged.
+    """
+    if any(map(_is_only_nullable, members := as_list(node.get("oneOf")))):
+        node = node | {"oneOf": [each | {"type": "null"} if _is_only_nullable(each) else each for each in members]}
+    members = as_list(node.get("allOf"))
+    if others := [each for each in members if not _is_only_nullable(each)]:
+        for member in filter(_is_only_nullable, members):
+            node = member | node | {"allOf": others}
+    return node
+
+
+def _is_only_nullable(node: Any) -> bool:
+    return isinstance(node, dict) and node.keys() - ANNOTATIONS == {"nullable"}
 
 
 def allow_null_in_unions(components: dict[str, Any]) -> None:
