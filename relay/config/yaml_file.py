@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from yaml import MappingNode, Node, ScalarNode, SequenceNode
 
-from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem, is_in_body, is_in_filter, is_in_query
+from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem, is_in_body, is_in_filter, is_in_query, is_in_schema
 from relay.config.yaml_ambiguities import ValueKind, ambiguity_warning, value_kind
 from relay.config.yaml_parser import InvalidYamlError, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, ScalarValue, lost_digits_message, scalar_value
@@ -25,6 +25,7 @@ _MAX_AMBIGUITIES = 100
 _MAP_TAGS, _SEQ_TAGS = (("", f"{TAG_PREFIX}{name}") for name in ("map", "seq"))
 # Matches the colon between a key and its value, including any preceding spaces and comments.
 _COLON = re.compile(r"(\s|#.*+)*+:")
+_SCHEMA_BOUNDS = frozenset({"minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"})
 _EXPECTED_SETTINGS = "the file must be a mapping of settings, such as `destinations:`"
 _EXPECTED_FILTER = "expected a filter, such as {path: $.total, gte: 100}"
 EXPECTED_SCHEMA = "expected a JSON Schema, such as {type: object, properties: {...}}"
@@ -155,7 +156,9 @@ class _Reader:
         ):
             self.problems.append(KeyProblem(path, problem))
             return None
-        self._warn_if_ambiguous(node, value, path)
+        # Generators write the limits of other number types as a schema's bounds, where rounding is harmless.
+        if not (type(value) is float and path[-1] in _SCHEMA_BOUNDS and (self._is_json or is_in_schema(path))):
+            self._warn_if_ambiguous(node, value, path)
         return value
 
     def _warn_if_ambiguous(self, node: ScalarNode, value: ScalarValue, path: KeyPath) -> None:

@@ -16,7 +16,6 @@ from relay.config.endpoints.section import TopicEntry
 from relay.config.environment import is_within_depth
 from relay.config.errors import KeyProblem
 from relay.config.invisible import find_invisible_characters
-from relay.config.yaml_scalars import lost_digits_message
 from relay.errors import ConfigError
 from relay.rules.schemas.bundle import TopicSchema, bundle
 
@@ -88,7 +87,7 @@ def _convert(
 
 
 def _read_file(file: Path, warnings: list[str]) -> object:
-    """Returns the file's content, and adds the `warnings` that the same text would cause in the configuration."""
+    """Returns the file's content, and adds the `warnings` that the same YAML would cause in the configuration."""
     text = yaml_file.read_text(file, too_large="remove unused definitions or whitespace")
     suffix = file.suffix.lower()
     if suffix in {".yaml", ".yml"} or not (suffix == ".json" or text.lstrip().startswith("{")):
@@ -96,14 +95,8 @@ def _read_file(file: Path, warnings: list[str]) -> object:
         content, origin = yaml_file.parse_mapping(str(file), text, (), is_schema=True)
         warnings += origin.warnings
         return content
-
-    def parse_float(literal: str) -> float:
-        if message := lost_digits_message(literal, value := float(literal)):
-            warnings.append(f"{file}: {literal[:40]}: {message}")
-        return value
-
     try:
-        return json.loads(text, object_pairs_hook=_reject_duplicates, parse_float=parse_float)
+        return json.loads(text, object_pairs_hook=_reject_duplicates)
     except json.JSONDecodeError as error:
         raise ConfigError(
             f"{file}:{error.lineno}: not JSON at column {error.colno} ({error.msg}); write one JSON object with "

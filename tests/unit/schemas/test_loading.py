@@ -154,13 +154,19 @@ def test_check_warns_without_jsonschema(check, monkeypatch):
         ("a.yaml", "type: string\nenum: [a, 01234]", "a.yaml:2: enum[1]: number with a leading zero"),
         ("a.yaml", "type: string\nnullable: yes", "a.yaml:2: nullable: is read as a string"),
         ("a.yaml", "type: string\n\u200bmaxLength: 1", "a.yaml:2: zero width space"),
-        ("a.json", '{"type": "string", "maximum": 0.12345678901234567890}', "number that would be rounded"),
+        ("a.yaml", "type: string\nenum: [a, 0.12345678901234567890]", "number that would be rounded"),
     ],
 )
 def test_schema_file_gets_the_warnings_of_an_inline_schema(check, tmp_path, name, text, message):
     (tmp_path / name).write_text(text)
     [(level, warning)] = check(schema={"file": str(tmp_path / name)}, example="a")
     assert (level, message in warning) == ("warning", True)
+
+
+@pytest.mark.parametrize("name", ["a.json", "a.yaml"])
+def test_bounds_with_more_digits_than_a_float_cause_no_warning(check, tmp_path, name):
+    (tmp_path / name).write_text('{"type": "number", "minimum": 4.9E-324, "maximum": 79228162514264337593543950335.0}')
+    assert [level for level, _ in check(schema={"file": str(tmp_path / name)}, example=1)] == ["ok"]
 
 
 @pytest.mark.parametrize("line", ["$ref: #/$defs/a", "discriminator:\n  mapping:\n    a: #/$defs/a"])
