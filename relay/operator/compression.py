@@ -50,7 +50,8 @@ async def change_compression(database: Database, section: DatabaseSection, *, en
     """Enables or disables compression. Raises RelayError if the user is not the owner, or a replica is too old."""
     [row] = await database.fetch("compression_enabled", {})
     current = Compression(row.is_enabled, row.algorithm)
-    if current.enabled == enabled and (row.is_tuned or not enabled):
+    # Releases 1.17 and 1.18 neither apply nor remove the table's other settings.
+    if current.enabled == enabled and row.is_tuned == enabled:
         return current
     if enabled and not current.enabled and (older := await _older_replicas(database)):
         raise RelayError(

@@ -19,6 +19,7 @@ HAS_TOASTED = "SELECT pg_relation_size(reltoastrelid) > 0 FROM pg_class WHERE oi
 TUPLE_TARGET = """SELECT o.option_value FROM pg_class c, pg_options_to_table(c.reloptions) o
                    WHERE c.oid = 'outbox.job'::regclass AND o.option_name = 'toast_tuple_target'"""
 ENABLE_AS_IN_1_18 = "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTENDED, ALTER body SET STORAGE EXTENDED"
+DISABLE_AS_IN_1_18 = "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL"
 SET_OWN_TARGET = "ALTER TABLE outbox.job SET (toast_tuple_target = 900)"
 OLD_REPLICA = "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)"
 OLD_REPLICA += " VALUES ('old', '1.16.0', now(), now(), '{billing}')"
@@ -134,6 +135,24 @@ async def test_disable_restores_the_storage_of_every_column(relay: Relay, dsn):
     for action in ("enable", "disable"):
         await relay("compression", action, RELAY_DATABASE_DSN=dsn)
     assert await run(dsn, STORAGE) == before
+
+
+async def test_disable_removes_the_settings_that_an_older_release_left(relay: Relay, dsn):
+    before = await run(dsn, STORAGE)
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    await run(dsn, DISABLE_AS_IN_1_18)
+    await relay("compression", "disable", RELAY_DATABASE_DSN=dsn)
+    assert (await run(dsn, STORAGE), await run(dsn, TUPLE_TARGET)) == (before, [])
+
+
+@pytest.mark.parametrize("before", ["SELECT", DISABLE_AS_IN_1_18], ids=["enabled", "disabled by 1.18"])
+async def test_disable_keeps_the_users_own_settings(relay: Relay, dsn, before):
+    expected = dict(await run(dsn, STORAGE)) | {"headers": "e"}
+    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
+    await run(dsn, f"{SET_OWN_TARGET}, ALTER headers SET STORAGE EXTERNAL")
+    await run(dsn, before)
+    await relay("compression", "disable", RELAY_DATABASE_DSN=dsn)
+    assert (dict(await run(dsn, STORAGE)), await run(dsn, TUPLE_TARGET)) == (expected, [("900",)])
 
 
 async def test_outbox_compressed_by_1_18_is_told_to_enable_again(relay: Relay, dsn):
