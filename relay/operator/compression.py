@@ -42,7 +42,7 @@ async def tuning_advice(database: Database) -> str | None:
     """Returns advice if release 1.17 or 1.18 enabled compression, which left compressed payloads in their rows."""
     [row] = await database.fetch("compression_enabled", {})
     if row.is_enabled and not row.is_tuned:
-        return "run `relay compression enable` again to make searches and retries of large jobs cheaper"
+        return "run `relay compression enable` again to make most searches and retries of large jobs cheaper"
     return None
 
 
