@@ -102,7 +102,7 @@ class Process:
             self.destinations,
             group=self.group,
             slots=SharedSlots(FairSlots(senders.configured.pool.size)),
-            payloads=PayloadBudget(*self._payload_share()),
+            payloads=self._new_payload_budget(),
             rng=self.rng,
         )
         self.endpoint_budgets: EndpointBudgets | None = None
@@ -110,8 +110,11 @@ class Process:
             self.endpoint_budgets = EndpointBudgets(
                 connections=senders.endpoints.pool.size,
                 per_tenant=self.endpoint_policy.max_in_flight_per_tenant,
-                payloads=PayloadBudget(*self._payload_share()),
+                payloads=self._new_payload_budget(),
             )
+
+    def _new_payload_budget(self) -> PayloadBudget:
+        return PayloadBudget(*self._payload_share(), multiple_databases=self.settings.databases.is_present)
 
     def _payload_share(self) -> tuple[int, int]:
         """Returns each dispatcher's payload budget and ceiling. If endpoints are enabled, they get half of each.

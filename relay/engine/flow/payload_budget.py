@@ -12,9 +12,10 @@ settle that chains jobs, may therefore fetch only the largest of these amounts f
 The first two amounts also have to fit within the *ceiling*, the memory that the replica can afford for payloads. Prompt
 destinations may use all of it, and the others share half of it.
 
-A destination whose next job does not fit waits until it is *granted* that job's size. Each tier has its own wait queue,
-and may use an eighth of the ceiling even if the shared half is full. Hung receivers in one tier therefore do not block
-the other tiers. In addition, the destination that has waited longest may *overdraw* by one job, so no job starves.
+A destination whose next job does not fit waits until it is *granted* that job's size. Grants may fill up to three
+quarters of the ceiling, unless the destination is known to be slow or failing. Each tier has its own wait queue, and
+may use an eighth of the ceiling even if the shared part is full. Hung receivers in one tier therefore do not block the
+other tiers. In addition, the destination that has waited longest may *overdraw* by one job, so no job starves.
 """
 
 import math
@@ -38,6 +39,8 @@ Tier = Literal["prompt", "small", "idle", "untried", "slow", "failing"]
 _NEWEST_FIRST: tuple[Tier, ...] = ("small", "idle", "untried")
 
 _SMALL_JOB_BYTES = 256 << 10
+# Under a low ceiling, a quarter would be too little for the prompt destinations and the other tiers.
+_MIN_RESERVE_BYTES = 8 << 20
 # A destination may always hold `MIN_BYTES`. The connection budget limits the number of such destinations.
 MIN_BYTES, _MAX_FLOOR_BYTES = 16 << 10, 64 << 10
 # Free memory is split among at most this many concurrent claims, so that claims stuck on unresponsive databases cannot
@@ -74,10 +77,11 @@ class PayloadBudget:
     on several databases can therefore fetch too much; see `can_accept`.
     """
 
-    def __init__(self, size: int, ceiling: int = 1 << 50) -> None:
+    def __init__(self, size: int, ceiling: int = 1 << 50, *, multiple_databases: bool = False) -> None:
         self.size = size
         self.ceiling = ceiling
         self.in_use = 0
+        self._multiple_databases = multiple_databases
         #: The number of claims in progress, on all databases.
         self.running_claims = 0
         #: Whether any destination waits, has a grant or has overdrawn. If so, call `admit` after freeing payloads.
@@ -135,7 +139,7 @@ class PayloadBudget:
         limits, planned = [], 0
         for account in accounts:
             self._update_tier(account, now_s)
-            held, room = account.in_use, self._room_without_grant(account) // parts
+            held, room = account.in_use, self._room_without_grant(account, parts)
             share = min(self._free_budget(account, parts), room) // (2 * len(accounts))
             fits_any_job = 2 * (planned + MAX_PAYLOAD_BYTES) <= room
             total = MAX_PAYLOAD_BYTES + min(held, MIN_BYTES) if fits_any_job else floor
@@ -151,26 +155,44 @@ class PayloadBudget:
             return (self.size - prompt - min(others, unreserved)) // parts - account.in_use
         return min((self.size - self.in_use) // parts - account.in_use, (unreserved - others) // parts)
 
-    def _room_without_grant(self, account: PayloadAccount) -> int:
-        """Returns the free part of the ceiling that a destination may use without waiting in its tier's queue."""
+    def _room_without_grant(self, account: PayloadAccount, parts: int) -> int:
+        """Returns the memory that one of `parts` statements may use for a destination, for both copies of a result."""
         if self._wait_queues[account.tier]:
             return 0
-        room = self._room(account.tier)
+        # Concurrent statements do not see each other's results, so they need a margin. A claim on the only database does
+        # not, and may exceed the allowance with the brief second copy.
+        is_only_claim = parts == 1 and not self._multiple_databases
+        allowance = self._allowance(account.tier, self.ceiling // 2)
+        # These receivers may well hang. Leave a quarter of the ceiling for grants, which cover only one job each.
         if account.allocation.is_failing or account.allocation.health_class == "untried":
-            # These receivers may well hang. Leave most of the memory for grants, which cover only one job each.
-            return min(room, self.ceiling // 4 - self.in_use)
-        return room
+            shared = self._shared_by_grants(account.tier) if is_only_claim else self.ceiling // 2
+            allowance = min(allowance, shared - self.ceiling // 4 - self.in_use)
+        return min(self._free_ceiling(), 2 * allowance if is_only_claim else allowance) // parts
 
-    def _room(self, tier: Tier) -> int:
-        """Returns how many more bytes a tier may hold. A grant counts twice, like the result of a claim."""
-        total, own, prompt = self.in_use, self._held[tier], self._held["prompt"]
+    def _room_for_grant(self, tier: Tier) -> int:
+        return min(self._free_ceiling(), self._allowance(tier, self._shared_by_grants(tier)))
+
+    def _shared_by_grants(self, tier: Tier) -> int:
+        """Returns the total that destinations other than prompt ones may hold before this tier's grants stop."""
+        half = self.ceiling // 2
+        if tier in ("slow", "failing"):
+            return half
+        return max(half, self.ceiling - max(self.ceiling // 4, _MIN_RESERVE_BYTES))
+
+    def _free_ceiling(self) -> int:
+        """Returns the unused part of the ceiling. A grant counts twice, like the result of a claim."""
+        return self.ceiling - self.in_use - (2 * sum(self._granted.values()) if self.is_contended else 0)
+
+    def _allowance(self, tier: Tier, shared: int) -> int:
+        """Returns how many more bytes a tier may hold, if the tiers other than prompt together may hold `shared`."""
+        own, prompt = self._held[tier], self._held["prompt"]
         if self.is_contended:
-            total += 2 * sum(self._granted.values())
             own, prompt = own + 2 * self._granted[tier], prompt + 2 * self._granted["prompt"]
         if tier != "prompt":
-            return min(self.ceiling - total, max(self.ceiling // 2 - (total - prompt), self.ceiling // 8 - own))
+            others = self.ceiling - self._free_ceiling() - prompt
+            return max(shared - others, self.ceiling // 8 - own)
         others_wait = len(self._waiters) > len(self._wait_queues["prompt"])
-        return min(self.ceiling - total, self.ceiling * 3 // 8 - own) if others_wait else self.ceiling - total
+        return self.ceiling * 3 // 8 - own if others_wait else self.ceiling
 
     def _update_tier(self, account: PayloadAccount, now_s: float) -> None:
         if account in self._waiters or account in self._grants:
@@ -225,7 +247,7 @@ class PayloadBudget:
         for tier, wait_queue in self._wait_queues.items():
             while wait_queue:
                 account = next(reversed(wait_queue) if tier in _NEWEST_FIRST else iter(wait_queue))
-                if account.job_bytes > self._room(tier):
+                if account.job_bytes > self._room_for_grant(tier):
                     break
                 admitted.append((account, self._grant(account, now_s)))
         if self._overdrawn and self._overdrawn not in self._grants and self._overdrawn.in_use <= MIN_BYTES:

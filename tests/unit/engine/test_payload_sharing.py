@@ -15,8 +15,8 @@ HUNG_HISTORIES = pytest.mark.parametrize("hung_latency_s", [None, 0.1, 5.0], ids
 class Memory:
     """A payload budget whose destinations each have an endless backlog of jobs of one size."""
 
-    def __init__(self, size_mib, ceiling_mib):
-        self.budget = PayloadBudget(size_mib * MIB, ceiling_mib * MIB)
+    def __init__(self, size_mib, ceiling_mib, **options):
+        self.budget = PayloadBudget(size_mib * MIB, ceiling_mib * MIB, **options)
         self.now_s = 100.0
         self.accounts, self.job_bytes, self.woken = {}, {}, []
         self._slots = FairSlots(10_000)
@@ -84,9 +84,38 @@ def test_concurrent_claims_split_the_free_budget():
     assert memory.limits(memory.add("shop", 1, 0.1)) == [6 * MIB]
 
 
+def test_first_claims_on_four_databases_together_fit_the_ceiling_with_a_margin():
+    memory, fetched = Memory(152, 152, multiple_databases=True), 0
+    memory.add("shop", MIB)
+    for memory.budget.running_claims in range(1, 5):
+        fetched += sum(memory.limits("shop"))
+    assert fetched <= memory.budget.ceiling // 3
+
+
 def test_single_slow_destination_gets_half_of_the_budget():
     memory = Memory(16, 16)
     assert memory.concurrency(memory.add("slow", MIB, 5.0)) in {7, 8, 9}
+
+
+@pytest.mark.parametrize("latency_s", [None, 2.0], ids=["untried", "slow"])
+def test_memory_limit_that_fits_the_budget_does_not_slow_a_single_destination(latency_s):
+    def ramp(ceiling_mib):
+        memory = Memory(64, ceiling_mib)
+        name = memory.add("shop", MIB, latency_s)
+        return [memory.claim(name, slots=64) or memory.in_flight(name) for _ in range(4)]
+
+    assert ramp(64) == ramp(10_000)
+
+
+@pytest.mark.parametrize("latency_s", [None, 0.1], ids=["untried", "was fast"])
+def test_quiet_destination_does_not_wait_while_hung_destinations_leave_a_third_of_the_memory(latency_s):
+    memory = Memory(62, 124)
+    name = memory.add("healthy", MIB, latency_s)
+    memory.add_hung(80, latency_s=latency_s)
+    memory.now_s += 3
+    memory.claim(name, slots=1)
+    memory.claim_woken()
+    assert memory.in_flight(name) == 1
 
 
 def test_every_destination_gets_one_job_beyond_the_budget_if_memory_is_plentiful():
@@ -146,7 +175,7 @@ def test_untried_destination_does_not_wait_for_slow_destinations():
 def test_success_before_payloads_accumulated_gives_no_access_to_the_reserve():
     memory = Memory(62, 62)
     memory.add_hung(400, latency_s=0.1)
-    assert memory.budget.in_use <= 33 * MIB
+    assert memory.budget.in_use <= 48 * MIB
 
 
 def test_destination_that_stops_responding_loses_the_reserve():
