@@ -47,6 +47,7 @@ class _Remover:
         self._process = process
         self._database = database
         self._unneeded_since_s: dict[tuple[str, str], float] = {}
+        self._began_s = time.monotonic()
         self.loop = Loop(LoopName.REGISTRY, self._step, process.rng)
 
     async def _step(self) -> float:
@@ -62,7 +63,10 @@ class _Remover:
             if due := [topic for topic in topics if now_s - since_s[name, topic] >= _GRACE_S]:
                 await self._remove(name, due)
         self._unneeded_since_s = since_s
-        return section.visit_s if section.sleeps and not since_s else _POLL_S
+        if section.sleeps and not since_s:
+            # Most rollouts end soon. Back off, so that a long one lets the database sleep.
+            return min(section.visit_s, max(_POLL_S, now_s - self._began_s))
+        return _POLL_S
 
     async def _configured_topics(self) -> Topics:
         """Returns this replica's topics. Without an `endpoints` section, the catalog belongs to another service."""

@@ -385,8 +385,9 @@ class Outbox:
         with contextlib.suppress(*DATABASE_ERRORS):
             await self.configured.leave_fleet()
             # A replica whose database goes to sleep keeps running, so its topics must stay published.
-            if not (self._process.settings.database.sleeps or self._process.settings.databases.is_present):
-                await self.database.transact(("topics_withdraw", {"name": self._process.locked_by}))
+            process, settings = self._process, self._process.settings
+            if (process.stop_requested.is_set() or not settings.database.sleeps) and not settings.databases.is_present:
+                await self.database.transact(("topics_withdraw", {"name": process.locked_by}))
 
     # Implementation of the engine's `Host` protocol (`heartbeat_state` is above)
 

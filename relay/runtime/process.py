@@ -49,6 +49,8 @@ class Process:
         #: With `--until-idle`, set once the saved outage state has been loaded from the databases. No database wakes
         #: before then.
         self.outages_loaded = asyncio.Event()
+        #: Set when the replica begins to shut down.
+        self.stop_requested = asyncio.Event()
         #: The replica's name in job leases. It is unique to this process.
         self.locked_by = f"{settings.replica.name}-{secrets.token_hex(4)}"
         #: The `application_name` of the replica's PostgreSQL connections.

@@ -23,18 +23,23 @@ from relay.runtime.multidb.runner import DatabaseOptions, DatabaseRunner
 from relay.runtime.multidb.supervisor import DatabaseSupervisor
 from relay.runtime.process import Process
 from relay.runtime.registry import report_differences
+from relay.runtime.shutdown import withdraw_topics
 from relay.runtime.startup import STARTUP_TIMEOUT_S, create_pool, retry_while_unavailable, wait_for_schema
-from relay.tasks import cancel
+from relay.tasks import cancel, run_until
 from relay.telemetry.counters import Counters, Gauge
 from relay.telemetry.sources import MetricSources
 from relay.text.counts import join_names
 
 
 class Replica:
-    """Serves the outbox of every database that is configured in `process.settings`."""
+    """Serves the outbox of every database that is configured in `process.settings`.
 
-    def __init__(self, process: Process) -> None:
+    `migrates` is true with `--migrate`.
+    """
+
+    def __init__(self, process: Process, *, migrates: bool = False) -> None:
         self.process = process
+        self._migrates = migrates
         self.wake_forwarder = WakeForwarder(process.settings)
         #: The delivery counters in single-database mode. With multiple databases, each has its own and these stay
         #: empty.
@@ -46,7 +51,7 @@ class Replica:
         self.config_outdated = False
         #: Whether startup has completed.
         self.started = False
-        self._stop_requested = asyncio.Event()
+        self._abort_requested = asyncio.Event()
 
     def _database_options(self) -> DatabaseOptions:
         process = self.process
@@ -81,11 +86,17 @@ class Replica:
         process = self.process
         async with process.group as group:
             tasks = [group.create_task(self._start(on_started), name="start"), *process.loops.start(group)]
-            await self._stop_requested.wait()
+            await process.stop_requested.wait()
             process.loops.stop()
             # Stop waiting for connections: a request that starts late in the shutdown might be aborted and sent twice.
             process.senders.stop_waiting()
-            await self._databases.wait_stopped()
+            # Without `--migrate`, a shutdown must not resume a serverless database.
+            if self._migrates and process.settings.database.sleeps:
+                await asyncio.gather(
+                    self._databases.wait_stopped(), run_until(self._abort_requested, withdraw_topics(process))
+                )
+            else:
+                await self._databases.wait_stopped()
             await cancel(tasks)
 
     async def _start(self, on_started: Callable[[], None]) -> None:
@@ -97,7 +108,9 @@ class Replica:
     def stop(self, *, abort: bool = False) -> None:
         """Makes `run` return. No more jobs start, and requests in flight may finish unless `abort` is true."""
         self._databases.stop(abort=abort)
-        self._stop_requested.set()
+        self.process.stop_requested.set()
+        if abort:
+            self._abort_requested.set()
 
     def configure(self, settings: Settings, destinations: Sequence[Destination]) -> None:
         """Applies reloaded settings and destinations.
@@ -174,7 +187,7 @@ class Replica:
     @property
     def stopping(self) -> bool:
         """Whether `stop` was called."""
-        return self._stop_requested.is_set()
+        return self.process.stop_requested.is_set()
 
     @property
     def has_receivers(self) -> bool:

@@ -73,7 +73,7 @@ async def _run(
     process = Process(
         settings, destinations, senders, until_idle=time_limit_s is not None, memory_bytes=memory_limit_bytes()
     )
-    replica = Replica(process)
+    replica = Replica(process, migrates=migrate)
     until_idle = None if time_limit_s is None else UntilIdle(replica, time_limit_s)
     summary = None
     max_destinations = settings.web.metrics_destinations
