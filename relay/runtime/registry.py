@@ -85,8 +85,7 @@ class RegistryReconciler:
         process = self._process
         if not process.settings.databases.is_present:
             [[row]] = await self._database.transact(publish_statement(process.locked_by, await process.publication()))
-            if row.has_kept_topics:
-                process.kept_topics_found.set()
+            process.on_published(row)
         self._is_published = True
 
     async def _compare_topics(self) -> None:

@@ -3,7 +3,8 @@
 --
 -- If `is_starting` is true, omits the destinations of the replicas that `name` supersedes: replicas with another
 -- fingerprint and an earlier configuration. `name` would send their topics to another URL, or without their templates.
--- The fingerprint does not apply to the endpoint topic catalog, `catalog`.
+-- The fingerprint does not apply to the endpoint topic catalog, `catalog`. For a reload, `fingerprint` and
+-- `first_seen_at` replace the values in the row of `name`. Otherwise, they are null.
 --
 -- locks   none.
 -- index   replica_pkey, replica_topics_pkey. outbox.replica_topics is also scanned: about one row per replica.
@@ -23,5 +24,6 @@ SELECT d.key AS destination, array_agg(DISTINCT p.topic) AS topics
         OR NOT EXISTS (SELECT
                          FROM outbox.replica_topics own
                         WHERE own.replica = %(name)s
-                          AND own.fingerprint <> t.fingerprint AND own.first_seen_at > t.first_seen_at))
+                          AND coalesce(%(fingerprint)s::text, own.fingerprint) <> t.fingerprint
+                          AND coalesce(%(first_seen_at)s::timestamptz, own.first_seen_at) > t.first_seen_at))
  GROUP BY d.key

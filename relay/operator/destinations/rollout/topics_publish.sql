@@ -4,7 +4,7 @@
 -- The row inherits `first_seen_at` from the rows with the same configuration. Rows are deleted a day after they expire,
 -- or after an hour if this row replaces them, so that frequent restarts do not fill the table.
 --
--- Returns whether any replica has postponed the removal of a topic that this replica could remove.
+-- Returns `first_seen_at`, and whether any replica has postponed the removal of a topic that this replica could remove.
 --
 -- locks   the expired rows, SKIP LOCKED, and this replica's row.
 -- index   replica_topics_pkey, replica_pkey. outbox.replica_topics is also scanned: about one row per replica and recent
@@ -36,8 +36,10 @@ published AS (
                expires_at = greatest(t.expires_at, excluded.expires_at),
                -- A publication can arrive after topics_withdraw.sql, when the replica has already left the fleet.
                stopped = t.stopped AND NOT EXISTS (SELECT FROM outbox.replica r WHERE r.name = t.replica)
+    RETURNING t.first_seen_at
 )
-SELECT EXISTS (SELECT
+SELECT (SELECT p.first_seen_at FROM published p) AS first_seen_at,
+       EXISTS (SELECT
                  FROM outbox.replica_topics t
                 CROSS JOIN LATERAL jsonb_each(t.kept) k
                 WHERE NOT (%(topics)s::jsonb -> k.key) @> k.value) AS has_kept_topics
