@@ -9,6 +9,7 @@ import contextlib
 import logging
 import math
 import time
+from collections.abc import Callable, Iterator
 
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
@@ -23,6 +24,8 @@ from relay.telemetry import event
 
 _POLL_S = 1.0
 _LOG_EVERY_S = 300.0
+# When a wait inside `migrate` is logged as blocked. This outlasts its attempts to lock a table, which raise an error.
+_BLOCKED_AFTER_S = 90.0
 # The backoff between attempts. It protects INSERTs when there is no lasting blocker to watch, for example because
 # shorter transactions keep overlapping.
 _FIRST_PAUSE_S, _MAX_PAUSE_S = 2.0, 60.0
@@ -38,16 +41,17 @@ async def migrate_at_startup(settings: Settings, timeout_s: float, *, wait_for_l
     await _wait_for_database(database, timeout_s)
     while True:
         try:
-            await migrate(
-                database.current_dsn(),
-                endpoints=settings.endpoints.is_present,
-                compress_if_new=True,
-                skip_if_ready=True,
-                retry_locks=not pause_s,
-                connect_timeout_s=database.connect_timeout_s,
-                report=lambda text: event(logging.INFO, "migration_progress", text=text),
-                warn=lambda text: event(logging.WARNING, "migration_warning", text=text),
-            )
+            with _progress_log() as report:
+                await migrate(
+                    database.current_dsn(),
+                    endpoints=settings.endpoints.is_present,
+                    compress_if_new=True,
+                    skip_if_ready=True,
+                    retry_locks=not pause_s,
+                    connect_timeout_s=database.connect_timeout_s,
+                    report=report,
+                    warn=lambda text: event(logging.WARNING, "migration_warning", text=text),
+                )
         except (TableLockedError, *CONFLICT_ERRORS) as error:
             if not wait_for_locks:
                 raise
@@ -65,6 +69,37 @@ async def migrate_at_startup(settings: Settings, timeout_s: float, *, wait_for_l
             await _outlast_outage(database, error, timeout_s, pause_s)
         else:
             return
+
+
+@contextlib.contextmanager
+def _progress_log() -> Iterator[Callable[[str], None]]:
+    """Yields the `report` callback for `migrate`. Also logs long waits, because an index build has no lock timeout."""
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle | None = None
+
+    def log_wait(text: str) -> None:
+        nonlocal timer
+        _log_blocked(f"no step has finished since the migration began {text}")
+        timer = loop.call_later(_LOG_EVERY_S, log_wait, text)
+
+    def report(text: str) -> None:
+        nonlocal timer
+        event(logging.INFO, "migration_progress", text=text)
+        if not text.startswith("waiting for "):
+            cancel_timer()
+        elif timer is None:
+            timer = loop.call_later(_BLOCKED_AFTER_S, log_wait, text)
+
+    def cancel_timer() -> None:
+        nonlocal timer
+        if timer is not None:
+            timer.cancel()
+        timer = None
+
+    try:
+        yield report
+    finally:
+        cancel_timer()
 
 
 def _is_outage(error: Exception) -> bool:

@@ -17,7 +17,7 @@ from tests.support.installation import Installation, Replica
 from tests.support.ports import free_port
 from tests.support.queries import Connection, column, until, value
 from tests.support.receiver import Receiver
-from tests.support.short_lock_tries import SHORT_LOCK_TRIES, SHORT_STARTUP
+from tests.support.short_lock_tries import SHORT_BLOCKED_WAIT, SHORT_LOCK_TRIES, SHORT_STARTUP
 from tests.support.waiting import eventually
 
 RUN = ("run", "--migrate")
@@ -107,6 +107,17 @@ async def test_start_delivers_while_another_replica_builds_an_index(
     await start(installation)
     await receiver.wait_for(1)
     assert not building.logged("replica_started")
+
+
+async def test_blocked_index_build_is_logged(installation: Installation, other: Connection) -> None:
+    await set_up(installation)
+    installation.environment |= SHORT_BLOCKED_WAIT
+    installation.configure(HOOK, endpoints=SECTION)
+    await other.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM outbox.job")
+    replica = await start_blocked(installation)
+    assert f"pid {other.info.backend_pid}," in replica.logged("migration_blocked")[0]["why"]
+    await other.execute("ROLLBACK")
+    await replica.event("replica_started")
 
 
 @pytest.mark.parametrize(
