@@ -30,6 +30,8 @@ SCAN_SIZE = 5_000
 MAX_BATCHES = 60
 #: The row limit of each search in endpoint_delivered_late.sql. Beyond it, all of the tenant's jobs are scanned.
 LATE_CAP = 200_000
+#: Each batch compares its entities with at most this number of the tenant's jobs that were inserted during the resend.
+NEW_CAP = 20_000
 #: How many of the endpoint's earlier audit log entries are searched for jobs that another resend still has queued.
 AUDIT_CAP = 20_000
 # The number of finished jobs that are examined to find the start of a scan.
@@ -84,6 +86,10 @@ class _Cursor:
     last_id: int
     started_us: int
 
+    @property
+    def started_at(self) -> datetime:
+        return _EPOCH + self.started_us * _MICROSECOND
+
     def __str__(self) -> str:
         # Cursors in the tenant API contain only digits.
         return "".join(f"{number:0{_DIGITS}}" for number in astuple(self))
@@ -102,6 +108,7 @@ class _Scan:
         first_id = next((batch.ids[0] for batch in batches if batch.ids), MAX_ID)
         # A batch compares only its own jobs' entities, so assume the worst if an earlier batch has selected jobs.
         later = list(itertools.dropwhile(lambda batch: not batch.selected, batches))[1:]
+        was_active = self.state.is_active or self.state.state_since > self.position.started_at
         return RangeSummary(
             self.since,
             self.state.pruned_at,
@@ -110,7 +117,7 @@ class _Scan:
             overtaken_since=_earliest(batch.overtaken_since for batch in batches),
             omits_newer=max(batch.last_omitted for batch in batches) > first_id
             or any(batch.has_omitted for batch in later),
-            is_overtaken=any(batch.is_overtaken for batch in batches) or any(batch.has_new for batch in later),
+            is_overtaken=any(batch.is_overtaken or (batch.has_unchecked_new and was_active) for batch in batches),
             skips_unsubscribed=any(batch.skips_unsubscribed for batch in batches),
             skips_withdrawn=any(batch.skips_withdrawn for batch in batches),
             redelivered_since=_earliest(batch.redelivered_since for batch in batches),
@@ -179,7 +186,7 @@ async def load_state(scope: TenantScope, name: str) -> Row:
 async def _prepare(scope: TenantScope, name: str, selection: DeliveredRange, cursor: str | None) -> _Scan:
     position = None if cursor is None else _parse_cursor(cursor)
     endpoint, state = {"tenant": scope.tenant, "name": name}, await load_state(scope, name)
-    started_at = state.now if position is None else _EPOCH + position.started_us * _MICROSECOND
+    started_at = state.now if position is None else position.started_at
     since = started_at - selection.since if isinstance(selection.since, timedelta) else selection.since
     until = started_at - selection.until if isinstance(selection.until, timedelta) else selection.until
     if until is not None and until < since:
@@ -204,6 +211,7 @@ async def _prepare(scope: TenantScope, name: str, selection: DeliveredRange, cur
         "late_ids": late_ids,
         "led_entities": [],
         "batch_size": SCAN_SIZE,
+        "new_cap": NEW_CAP,
         "audit_cap": AUDIT_CAP,
     }
     return _Scan(position, parameters, since, state)

@@ -62,7 +62,7 @@ class ResendDeliveredPages(Pages):
         if not request.field("since"):
             raise HTTPException(400, "Enter a start time for the delivered events to resend.")
         scope, name, selection = self.scope(request), request.path_params["endpoint"], _parse_range(request)
-        resent, cursor, is_finished = 0, self.cursor(request), False
+        resent, cursor, is_finished, is_overtaken = 0, self.cursor(request), False, False
         if request.field("revision"):  # absent if an older release rendered the form
             current = await self._load_confirmation(request, cursor)
             if request.field("revision") != current.revision:
@@ -75,12 +75,13 @@ class ResendDeliveredPages(Pages):
             except QuotaExceededError:
                 break  # an error page would lose the cursor, so this page reports the limit instead
             resent, cursor = resent + batch.resent, batch.cursor
+            is_overtaken |= any(warning.code == "newer_first" for warning in batch.warnings)
             if is_finished := cursor is None:
                 break
         if cursor or request.field("after"):
             await save_position(scope, name, _range_fields(request), cursor)
         confirmation = None if is_finished else await self._load_confirmation(request, cursor)
-        return await self._page(request, confirmation, cursor, resent=resent)
+        return await self._page(request, confirmation, cursor, resent=resent, is_overtaken=is_overtaken)
 
     async def _load_confirmation(self, request: PortalRequest, cursor: str | None) -> _Confirmation:
         # `endpoint` checks that the name is the tenant's, which `audit_log` does not.
@@ -98,6 +99,7 @@ class ResendDeliveredPages(Pages):
         cursor: str | None,
         *,
         resent: int | None = None,
+        is_overtaken: bool = False,
         outdated: str | None = None,
     ) -> Response:
         """Renders a preview, a result, or both. `outdated` is the reason why a submitted form resent nothing."""
@@ -110,6 +112,7 @@ class ResendDeliveredPages(Pages):
             selection=_parse_range(request),
             confirmation=confirmation,
             resent=resent,
+            is_overtaken=is_overtaken,
             outdated=outdated,
             after=cursor and self.keys.encrypt_text(request.tenant_key, cursor),
         )

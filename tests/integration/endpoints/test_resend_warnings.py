@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from relay.maintenance.deletion import prune_jobs
-from relay.operator.endpoints import resending
+from relay.operator.endpoints import resending, resending_delivered
 from relay.operator.endpoints.resending_delivered import DeliveredRange, preview, resend_delivered
 from tests.integration.endpoints.commands import run_json, run_text
 from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, deliver_pending, delivered_ago, job
@@ -142,6 +142,39 @@ async def test_job_that_is_delivered_before_the_cursor_reaches_its_entity_gets_a
         await job(connection, "acme", DONE, entity_key=key)
     first = await resend_delivered(acme, name, DeliveredRange(HOUR))
     await job(connection, "acme", DONE, entity_key=entity_key)
+    second = await resend_delivered(acme, name, DeliveredRange(HOUR), first.cursor)
+    assert [warning.code for warning in second.warnings] == expected
+
+
+@pytest.mark.parametrize(("entity_key", "expected"), [("order-2", ["newer_first"]), ("order-1", []), ("order-9", [])])
+async def test_new_job_beyond_the_batch_gets_a_warning_if_an_older_job_is_resent_after_it(
+    acme, name, connection, monkeypatch, entity_key, expected
+):
+    monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 2)
+    for number in range(7):
+        await job(connection, "acme", delivered_ago("5 min"), entity_key=f"order-{number}")
+    batch, found = await resend_delivered(acme, name, DeliveredRange(HOUR)), []
+    await deliver_pending(connection)
+    await job(connection, "acme", DONE, entity_key=entity_key)
+    previewed = await preview(acme, name, DeliveredRange(HOUR), batch.cursor)
+    while batch.cursor:
+        batch = await resend_delivered(acme, name, DeliveredRange(HOUR), batch.cursor)
+        found += batch.warnings
+    assert [warning.code for warning in found] == [warning.code for warning in previewed.warnings] == expected
+
+
+@pytest.mark.parametrize(("state", "expected"), [("active", ["newer_first"]), ("paused", [])])
+async def test_too_many_new_jobs_to_compare_get_a_warning_unless_the_endpoint_stayed_paused(
+    acme, name, connection, monkeypatch, state, expected
+):
+    monkeypatch.setattr(resending, "MAX_JOBS", 1)
+    monkeypatch.setattr(resending_delivered, "NEW_CAP", 2)
+    for key in ("order-1", "order-2"):
+        await job(connection, "acme", DONE, entity_key=key)
+    await connection.execute("UPDATE outbox.endpoint SET state = %s", [state])
+    first = await resend_delivered(acme, name, DeliveredRange(HOUR))
+    for _ in range(3):
+        await job(connection, "acme", entity_key="order-3")
     second = await resend_delivered(acme, name, DeliveredRange(HOUR), first.cursor)
     assert [warning.code for warning in second.warnings] == expected
 

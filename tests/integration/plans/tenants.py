@@ -49,6 +49,7 @@ CASES: dict[str, Parameters] = {
         "subscribed": ["order.paid"],
         "late_ids": [1, 2, 3],
         "led_entities": [],
+        "new_cap": 10,
         "audit_cap": 10,
     },
 }

@@ -50,6 +50,23 @@ async def test_preview_warns_only_if_the_range_starts_before_the_complete_histor
     assert ("starts before the complete history" in page) == warns
 
 
+async def test_result_warns_about_a_new_event_that_was_delivered_between_batches(
+    customer, path, connection, monkeypatch
+):
+    await job(connection, "acme", DONE, entity_key="order-1")
+    resend_batch = resending_delivered.resend_delivered
+
+    async def resend_then_deliver(*arguments):
+        batch = await resend_batch(*arguments)
+        await job(connection, "acme", DONE, entity_key="order-1")
+        return batch
+
+    monkeypatch.setattr(resending, "MAX_JOBS", 3)
+    monkeypatch.setattr(resending_delivered, "resend_delivered", resend_then_deliver)
+    page = text(await customer.post(path, {"since": "6h"}))
+    assert re.search(r"4 events will be sent again.*old data could arrive last", page)
+
+
 def test_every_warning_code_has_a_text():
     template = (Path(templating.__file__).with_name("templates") / "resend_warnings.html").read_text()
     assert set(re.findall(r'code == "(\w+)"', template)) == set(get_args(WarningCode))

@@ -21,8 +21,9 @@
 --   overtaken_since      the earliest time at which a job that follows a leader can have been delivered before it
 --   has_omitted          whether only `until`, the topic pattern or a missing payload excludes a job
 --   last_omitted         the highest id of such a job that follows a leader in this batch, or has no entity key
---   has_new              whether a job with an entity key and an id beyond `last_id` has been delivered
---   is_overtaken         whether such a job, or a running job, is newer than a selected job of the same entity
+--   is_overtaken         whether a selected job's entity has a newer job that is running, or that was delivered and
+--                        is among the tenant's first `new_cap` jobs beyond `last_id`
+--   has_unchecked_new    whether a selected job has an entity key, and the tenant has more such jobs than `new_cap`
 --   skips_unsubscribed   whether a job is excluded because its topic is not in `subscribed`
 --   skips_withdrawn      whether a job is excluded because it was withdrawn
 --   redelivered_since    the earliest first delivery of the excluded jobs that were delivered again in the range
@@ -105,6 +106,17 @@ ranged AS MATERIALIZED (
 running AS MATERIALIZED (
     SELECT j.id, j.entity_key FROM outbox.job j WHERE j.status = 'running' AND j.destination = %(name)s::text
 ),
+newer AS MATERIALIZED (
+    SELECT j.entity_key,
+           j.destination = %(name)s::text AND j.entity_key IS NOT NULL
+           AND CASE WHEN j.redrive AND j.status IN ('dead', 'discarded')
+                    THEN (SELECT true FROM outbox.delivery d WHERE d.job_id = j.id LIMIT 1)
+                    ELSE j.status = 'done' END AS is_delivered
+      FROM outbox.job j
+     WHERE (j.tenant, j.id) > (%(tenant)s::text, %(last_id)s::bigint) AND j.tenant <= %(tenant)s::text
+     ORDER BY j.tenant, j.id
+     LIMIT %(new_cap)s + 1
+),
 decided AS MATERIALIZED (
     -- The CASE reads the audit log only if the batch has a job that needs it.
     SELECT r.*,
@@ -126,10 +138,14 @@ SELECT ARRAY(SELECT k.id FROM decided k WHERE k.is_wanted AND k.is_allowed ORDER
        min(d.overtaken_since) FILTER (WHERE d.leads) AS overtaken_since,
        bool_or(f.is_omitted) IS TRUE AS has_omitted,
        coalesce(max(d.id) FILTER (WHERE f.is_omitted AND (d.entity_key IS NULL OR d.is_led)), 0) AS last_omitted,
-       bool_or(f.is_new) IS TRUE AS has_new,
        bool_or(CASE WHEN f.is_selected
                     THEN EXISTS (SELECT FROM running r WHERE r.entity_key = d.entity_key AND r.id > d.id)
-                    ELSE f.is_new AND d.is_led END) IS TRUE AS is_overtaken,
+                    ELSE f.is_new AND d.is_led END) IS TRUE
+       OR EXISTS (SELECT k.entity_key FROM decided k WHERE k.is_wanted AND k.is_allowed
+                  INTERSECT
+                  SELECT n.entity_key FROM newer n WHERE n.is_delivered) AS is_overtaken,
+       bool_or(f.is_selected AND d.entity_key IS NOT NULL) IS TRUE AND (SELECT count(*) FROM newer) > %(new_cap)s
+           AS has_unchecked_new,
        bool_or(d.is_wanted AND d.topic <> ALL (%(subscribed)s::text[])) IS TRUE AS skips_unsubscribed,
        bool_or(d.is_wanted AND d.is_withdrawn AND d.topic = ANY (%(topics)s::text[])) IS TRUE AS skips_withdrawn,
        min(d.first_delivered_at) FILTER (

@@ -4,7 +4,7 @@
 --
 -- locks   none.
 -- index   endpoint_pkey or endpoint_slot.
-SELECT now() AS now, e.state = 'active' AS is_active,
+SELECT now() AS now, e.state = 'active' AS is_active, e.state_since,
        ARRAY(SELECT t.name FROM outbox.topic t) AS catalog,
        ARRAY(SELECT t.name FROM outbox.topic t WHERE t.patterns && e.topics) AS subscribed,
        (SELECT h.finished_at FROM outbox.pruned_history h WHERE e.created_at <= h.endpoint_created_at) AS pruned_at
