@@ -26,15 +26,29 @@ class OldDeadLetters(NamedTuple):
 
 
 async def prune_jobs(
-    database: Database, age_s: float, *, limit: int, after: datetime | None = None, destinations: Sequence[str] = ()
+    database: Database,
+    age_s: float,
+    *,
+    limit: int,
+    after: datetime | None = None,
+    destinations: Sequence[str] = (),
+    ahead_s: float = 0.0,
 ) -> DeletedBatch:
     """Deletes at most `limit` done and discarded jobs that are older than `age_s` and finished after `after`.
 
     If `destinations` is not empty, the next `limit` finished jobs of any destination are scanned, but only the jobs of
     `destinations` are deleted. The result then counts the scanned jobs, not the deleted jobs.
+
+    `ahead_s` is the maximum time until the next call; see prune_jobs.sql.
     """
     statement = "prune_destination_jobs" if destinations else "prune_jobs"
-    return (await _run_prune(database, statement, age_s, limit, after, destinations)).into(DeletedBatch)
+    row = await _run_prune(database, statement, age_s, limit, after, destinations=list(destinations), ahead_s=ahead_s)
+    return row.into(DeletedBatch)
+
+
+async def record_earlier_pruning(database: Database, age_s: float) -> None:
+    """Records that earlier releases may have deleted the endpoints' jobs that are older than `age_s`."""
+    await database.transact(("record_earlier_pruning", {"age_s": float(age_s)}))
 
 
 async def prune_attempts(
@@ -44,13 +58,13 @@ async def prune_attempts(
 
     A dead letter keeps its last attempt, without the response.
     """
-    return (await _run_prune(database, "prune_attempts", age_s, limit, after, ())).into(DeletedBatch)
+    return (await _run_prune(database, "prune_attempts", age_s, limit, after)).into(DeletedBatch)
 
 
 async def _run_prune(
-    database: Database, statement: str, age_s: float, limit: int, after: datetime | None, destinations: Sequence[str]
+    database: Database, statement: str, age_s: float, limit: int, after: datetime | None, **extra: object
 ) -> Row:
-    parameters = {"age_s": float(age_s), "limit": limit, "after": after, "destinations": list(destinations)}
+    parameters = {"age_s": float(age_s), "limit": limit, "after": after, **extra}
     [[row]] = await database.transact((statement, {**parameters, "scanned": limit + MAX_SKIPPED_ATTEMPTS}))
     return row
 

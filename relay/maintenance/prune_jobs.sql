@@ -3,7 +3,8 @@
 -- them. Any open transaction can delay that. Keeps the jobs that a replay or backfill needs; see outbox.needed_since.
 --
 -- Records the latest deleted delivery to an endpoint, so that a resend can warn about a range that starts earlier. If
--- `age_s` is 0, settles delete the delivered jobs, so this statement records the current time on their behalf.
+-- `age_s` is 0, settles delete the delivered jobs, so this statement records a time on their behalf: `ahead_s` from
+-- now, which covers their deletions until the next batch.
 --
 -- locks   The jobs, SKIP LOCKED, so that two replicas can delete concurrently. Claims and settles never touch a
 --         finished job. A redrive may have to wait, but only for this one batch. The row of outbox.pruned_history is
@@ -29,7 +30,9 @@ pruned AS (
      WHERE d.status = 'done' AND starts_with(d.destination, 'ep.')
      GROUP BY d.destination
      UNION ALL
-    SELECT now(), now() WHERE %(age_s)s::float8 = 0 AND EXISTS (SELECT FROM outbox.endpoint_setting)
+    SELECT t.at, t.at
+      FROM (SELECT now() + %(ahead_s)s::float8 * interval '1 s') AS t (at)
+     WHERE %(age_s)s::float8 = 0 AND EXISTS (SELECT FROM outbox.endpoint_setting)
 ),
 recorded AS (
     INSERT INTO outbox.pruned_history AS h (finished_at, endpoint_created_at)

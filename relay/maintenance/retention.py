@@ -15,7 +15,7 @@ from typing import Protocol
 from relay.config.sections import RetentionSection
 from relay.database import orphaned_responses
 from relay.database.connection.pool import Database
-from relay.maintenance.deletion import delete_dead, find_old_dead, prune_attempts, prune_jobs
+from relay.maintenance.deletion import delete_dead, find_old_dead, prune_attempts, prune_jobs, record_earlier_pruning
 from relay.model.claim import DeletedBatch
 from relay.model.served import ServedDestinations
 from relay.rules.cooldown import deletion_pause_s
@@ -107,6 +107,7 @@ class Pruner:
         self._wake = wake
         self._rng = rng
         self._serves_endpoints = serves_endpoints
+        self._must_record_earlier = serves_endpoints
         self._orphans = _OrphanScan(database, sleeps=sleeps)
         # A cursor past the dead letters of other deployments, so that they are not rescanned in every step.
         self._dead_after: datetime | None = None
@@ -127,7 +128,9 @@ class Pruner:
         for destination in self._destinations.values():
             if destination.retention.done_s is not None and destination.retention.done_s < retention.done_s:
                 names_by_age.setdefault(destination.retention.done_s, []).append(destination.name)
-        delete_jobs = partial(prune_jobs, self._database)
+        # The factor allows for the jitter and for the duration of a step.
+        longest_pause_s = 1.5 * _IDLE_FACTOR * retention.sweep_s
+        delete_jobs = partial(prune_jobs, self._database, ahead_s=longest_pause_s)
         self._deletions = (
             _Deletion(delete_jobs, retention.done_s, retention.batch),
             _Deletion(partial(prune_attempts, self._database), retention.attempt_s, retention.batch),
@@ -144,6 +147,9 @@ class Pruner:
         retention, began_s = self._retention(), time.monotonic()
         if retention != self._planned_for:
             self._plan(retention)
+        if self._must_record_earlier:
+            await record_earlier_pruning(self._database, retention.done_s)
+            self._must_record_earlier = False
         deleted = [await deletion.step() for deletion in self._deletions]
         more_dead = retention.dead_s is not None and await self._delete_dead(retention.dead_s)
         more_queued = await orphaned_responses.clear_queued(self._database, retention.batch)

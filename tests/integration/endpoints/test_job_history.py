@@ -59,7 +59,7 @@ async def test_earlier_deliveries_are_deleted_when_the_job_is_pruned_or_erased(
     job_id, other = await resent(acme, connection), await resent(globex, connection)
     if end == "retention":
         await connection.execute("UPDATE outbox.job SET finished_at = '2026-01-02Z' WHERE id = %s", (job_id,))
-        await acme.database.transact(("prune_jobs", {"after": None, "age_s": 3_600, "limit": 10}))
+        await acme.database.transact(("prune_jobs", {"after": None, "age_s": 3_600, "limit": 10, "ahead_s": 0}))
     elif end == "job erase":
         await Erasure(acme.database, actor="Ada").erase(Selection(ids=(job_id,)))
     else:

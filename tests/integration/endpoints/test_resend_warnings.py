@@ -1,10 +1,14 @@
 """A resend of delivered jobs warns if the receiver may not end up with every event and the newest states."""
 
+import random
 from datetime import timedelta
 
 import pytest
 
+from relay.config.sections import RetentionSection
 from relay.maintenance.deletion import prune_jobs
+from relay.maintenance.retention import Pruner
+from relay.model.served import ServedDestinations
 from relay.operator.endpoints import resending, resending_delivered
 from relay.operator.endpoints.resending_delivered import DeliveredRange, preview, resend_delivered
 from tests.integration.endpoints.commands import run_json, run_text
@@ -27,6 +31,14 @@ async def _resent_job_outlives_newer_jobs(acme, name, connection):  # noqa: ARG0
     await resending.resend(acme, first)
     await deliver_pending(connection, "10 h")
     assert (await prune_jobs(acme.database, DAY_S, limit=10)).rows == 2
+
+
+async def start_retention(scope, done_s):
+    """Runs the first retention step of a replica that has just started."""
+    settings, served = RetentionSection(done_s=done_s), ServedDestinations()
+    await Pruner(
+        scope.database, served, lambda: settings, wake=lambda _: None, rng=random.Random(1), serves_endpoints=True
+    ).step()
 
 
 async def codes(scope, name, since):
@@ -106,6 +118,33 @@ async def test_longer_retention_does_not_bring_back_the_history(acme, name, conn
 async def test_history_is_incomplete_if_jobs_are_deleted_on_delivery(acme, name):
     await prune_jobs(acme.database, 0, limit=10)
     assert await codes(acme, name, HOUR) == ["incomplete_history"]
+
+
+async def test_jobs_that_are_deleted_on_delivery_between_retention_steps_get_a_warning(acme, connection):
+    await start_retention(acme, 0)
+    name = await create_endpoint(acme)
+    previewed = await preview(acme, name, DeliveredRange(await value(connection, "SELECT now()")))
+    assert [warning.code for warning in previewed.warnings] == ["incomplete_history"]
+    assert previewed.found.pruned_at <= await value(connection, "SELECT now()")
+
+
+@pytest.mark.parametrize(
+    ("upgraded", "created", "hours", "expected"),
+    [
+        ("0", "30 d", 6, ["incomplete_history"]),
+        ("5 h", "30 d", 2, ["incomplete_history"]),
+        ("0", "30 d", 0.5, []),
+        ("0", "30 min", 6, []),
+        ("40 d", "30 d", 6, []),
+    ],
+)
+async def test_history_accounts_for_the_configured_retention_before_an_upgrade(
+    acme, name, connection, upgraded, created, hours, expected
+):
+    await connection.execute("UPDATE outbox.migration SET applied_at = now() - %s::interval", [upgraded])
+    await connection.execute("UPDATE outbox.endpoint SET created_at = now() - %s::interval", [created])
+    await start_retention(acme, 3_600)
+    assert await codes(acme, name, hours * HOUR) == expected
 
 
 async def test_dead_letter_that_was_delivered_after_its_deleted_successor_gets_a_warning(acme, name, connection):

@@ -31,6 +31,7 @@ _PARAMETERS = {
     "newest_keys": {"destinations": _BOTH, "limit": 100},
     "payloads": {"ids": ["{due}"], "max_bytes": 1_000},
     "producer_activity": {"after_id": None},
+    "record_earlier_pruning": {"age_s": 3_600.0},
     "refuse_resends": {
         "ids": ["{due}"],
         "actor": "test",

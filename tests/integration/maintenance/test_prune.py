@@ -85,7 +85,7 @@ async def test_prune_cursor_skips_the_dead_tuples_of_earlier_batches(store: Stor
 
     async def pages(after: object) -> int:
         async with jobs.connection.transaction(force_rollback=True):
-            parameters = {"age_s": HOUR_S, "limit": 100, "after": after}
+            parameters = {"age_s": HOUR_S, "limit": 100, "after": after, "ahead_s": 0.0}
             [[[plan]]] = await (await jobs.connection.execute(explain, parameters)).fetchall()
         return int(plan["Plan"]["Shared Hit Blocks"] + plan["Plan"]["Shared Read Blocks"])
 

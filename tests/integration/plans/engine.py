@@ -262,7 +262,7 @@ CASES = {
     ),
     "dead_events": Case("dead_events", lambda planner: {**dead_letters(planner), "required": True}),
     "refuse_resends": Case("refuse_resends", refused, WRITES),
-    "prune_jobs": given("prune_jobs", {"age_s": 86_400.0, "limit": 10, "after": None}),
+    "prune_jobs": given("prune_jobs", {"age_s": 86_400.0, "limit": 10, "after": None, "ahead_s": 0.0}),
     "replay_scan": given("replay_scan", {**SCAN, "ids": None}),
     "replay_scan, added": given("replay_scan", {**SCAN, "ids": None, "replay_id": 1}),
     "oldest_done": given("oldest_done", {}),

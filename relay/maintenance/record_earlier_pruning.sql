@@ -1,0 +1,16 @@
+-- Releases before schema 72 delete the endpoints' delivered jobs without recording it in outbox.pruned_history, and may
+-- keep running after that migration. Assumes that they have deleted every job that is older than `age_s`. Does nothing
+-- if no endpoint predates the migration, or once the recorded history covers all endpoints that do.
+--
+-- locks   the row of outbox.pruned_history.
+-- index   migration_pkey. Scans outbox.endpoint, so a replica runs this statement only once.
+INSERT INTO outbox.pruned_history AS h (finished_at, endpoint_created_at)
+SELECT t.at, t.at
+  FROM outbox.migration m
+ CROSS JOIN (SELECT now() - %(age_s)s::float8 * interval '1 s') AS t (at)
+ WHERE m.version = 72
+   AND CASE WHEN NOT EXISTS (SELECT FROM outbox.pruned_history p WHERE p.endpoint_created_at >= m.applied_at)
+            THEN EXISTS (SELECT FROM outbox.endpoint e WHERE e.created_at < least(t.at, m.applied_at)) END
+    ON CONFLICT (latest) DO UPDATE
+       SET finished_at = greatest(h.finished_at, excluded.finished_at),
+           endpoint_created_at = greatest(h.endpoint_created_at, excluded.endpoint_created_at)
