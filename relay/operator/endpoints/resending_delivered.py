@@ -28,8 +28,9 @@ from relay.text.times import LATEST
 SCAN_SIZE = 5_000
 #: The maximum number of batches for a preview, and for one resend in the portal.
 MAX_BATCHES = 60
-#: The row limit of each search in endpoint_delivered_late.sql. Beyond it, all of the tenant's jobs are scanned.
+#: The page size and the maximum number of pages of each search for late jobs; see `_find_late`.
 LATE_CAP = 200_000
+MAX_LATE_PAGES = 5
 #: Each batch compares its entities with at most this number of the tenant's jobs that were inserted during the resend.
 NEW_CAP = 20_000
 #: How many of the endpoint's earlier audit log entries are searched for jobs that another resend still has queued.
@@ -224,13 +225,30 @@ async def _find_start(scope: TenantScope, parameters: Mapping[str, object]) -> t
     # One more batch of the tenant's jobs is cheaper than a search that reads the recent jobs of all tenants.
     if bounds.older < SCAN_SIZE:
         return 0, bounds.last_id, []
-    limits = {"after": bounds.after, "cap": LATE_CAP}
-    [late] = await scope.database.fetch("endpoint_delivered_late", {**parameters, **limits})
-    if not late.is_complete:
-        return 0, bounds.last_id, []
+    pages, searched = await _find_late(scope, parameters, bounds.after)
+    ids = sorted({job_id for page in pages for job_id in page.ids})
     # Late jobs beyond one batch are left to the scan too.
-    first_id = min([late.first_overtaken or bounds.after + 1, *late.ids[SCAN_SIZE:]])
-    return first_id - 1, bounds.last_id, [job_id for job_id in late.ids if job_id < first_id]
+    first_id = min([searched + 1, *filter(None, (page.first_overtaken for page in pages)), *ids[SCAN_SIZE:]])
+    return first_id - 1, bounds.last_id, [job_id for job_id in ids if job_id < first_id]
+
+
+async def _find_late(scope: TenantScope, parameters: Mapping[str, object], after: int) -> tuple[list[Row], int]:
+    """Searches the ids up to `after` for late jobs. Returns the result pages, and the id up to which they are complete.
+
+    No index contains only those jobs. They are among all tenants' recently finished jobs, and also among this tenant's
+    older jobs. Either set can be huge, so the two searches alternate until one of them ends.
+    """
+    limits = {**parameters, "after": after, "cap": LATE_CAP, "limit": SCAN_SIZE + 1}
+    recent, older, finished_from, searched = list[Row](), list[Row](), parameters["since"], 0
+    for _ in range(MAX_LATE_PAGES):
+        recent += await scope.database.fetch("endpoint_delivered_late", {**limits, "finished_from": finished_from})
+        if recent[-1].is_complete:
+            return recent, after
+        older += await scope.database.fetch("endpoint_delivered_older", {**limits, "searched": searched})
+        if older[-1].last_searched is None:
+            return older, after
+        finished_from, searched = recent[-1].last_finished_at or finished_from, older[-1].last_searched
+    return older, searched
 
 
 def _parse_cursor(text: str) -> _Cursor:

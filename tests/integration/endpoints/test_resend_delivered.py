@@ -161,6 +161,27 @@ async def test_scan_skips_the_history_between_a_scheduled_job_and_the_range(acme
     assert await resend_delivered(acme, name, LAST_HOUR) == Resent(2, None)
 
 
+@pytest.mark.usefixtures("_small_batches")
+@pytest.mark.parametrize(("older", "others", "is_searched"), [(24, 5, True), (9, 24, True), (24, 24, False)])
+async def test_scan_skips_the_history_while_another_tenant_is_busy(
+    acme, globex, name, connection, monkeypatch, older, others, is_searched
+):
+    monkeypatch.setattr(resending_delivered, "LATE_CAP", 4)
+    await create_endpoint(globex)
+    for _ in range(older - 1):
+        await job(connection, "acme", delivered_ago("3 h"))
+    scheduled = await job(connection, "acme", {**DONE, "created_at": "now() - interval '3 h'"})
+    await job(connection, "acme", delivered_ago("3 h"))
+    for _ in range(others):
+        await job(connection, "globex", delivered_ago("30 min"))
+    recent = await job(connection, "acme", DONE)
+    batch = await resend_delivered(acme, name, LAST_HOUR)
+    assert (batch.cursor is None) == is_searched
+    if batch.cursor:
+        assert (await resend_delivered(acme, name, LAST_HOUR, batch.cursor)).cursor is None
+    assert await queued(connection) == [scheduled, recent]
+
+
 async def test_resend_stops_at_the_hourly_limit_and_continues_in_the_next_hour(acme, name, connection):
     ids, limited = [await job(connection, "acme", DONE) for _ in range(3)], with_policy(acme, resends_per_hour=2)
     first = await resend_delivered(limited, name, LAST_HOUR)

@@ -39,6 +39,7 @@ CAPS = {
     "operator.endpoints.resending_delivered": {
         "SCAN_SIZE": _PART_CAP,
         "LATE_CAP": _PART_CAP,
+        "MAX_LATE_PAGES": 1,
         "NEW_CAP": _PART_CAP,
         "AUDIT_CAP": _PART_CAP,
         "MAX_BATCHES": 1,

@@ -5,11 +5,13 @@ from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.growth.cases import Case
 
 _LEASE = {"ids": ["{due}"], "claims": [1], "locked_by": ["gone"]}
+_LATE = {"name": "{down}", "since": "2020-01-01Z", "after": 2**62, "cap": 100, "limit": 100}
 _BOTH = ["billing", "search"]
 
 _PARAMETERS = {
     "endpoint_chore_done": {"name": "{down}", "added": []},
-    "endpoint_delivered_late": {"name": "{down}", "since": "2020-01-01Z", "after": 2**62, "cap": 100},
+    "endpoint_delivered_late": {**_LATE, "finished_from": "2020-01-01Z"},
+    "endpoint_delivered_older": {**_LATE, "tenant": "acme", "searched": 0},
     "expired_ids": {"destinations": _BOTH, "limit": 100},
     "first_pending": {
         "served": _BOTH,

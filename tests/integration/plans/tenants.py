@@ -11,6 +11,7 @@ NAME = "ep." + "0" * 20
 _QUERY = JobQuery(Selection(tenant="acme"), tenant_view=True)
 SEARCH = scan_parameters(IndexScan(_QUERY, Order.NEWEST, "", (NAME,)), Position(2**62), batch_size=20, limit=10)
 SCAN = {"tenant": "acme", "batch_size": 20, "limit": 10}
+LATE = {**SCAN, "name": NAME, "since": "-infinity", "after": 5_000, "cap": 10}
 IDS = {"tenant": "acme", "ids": [1, 2, 3]}
 CASES: dict[str, Parameters] = {
     "tenant_endpoints": {"tenant": "acme", "name": None, "cap": 10},
@@ -33,7 +34,8 @@ CASES: dict[str, Parameters] = {
     "lane_first_jobs": {"name": NAME, "entity_key": "order-7", "limit": 10},
     "endpoint_dead_scan": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
     "endpoint_delivered_bounds": {**SCAN, "since": "infinity", "cap": 10},
-    "endpoint_delivered_late": {"name": NAME, "since": "-infinity", "after": 5_000, "cap": 10},
+    "endpoint_delivered_late": {**LATE, "finished_from": "-infinity"},
+    "endpoint_delivered_older": {**LATE, "searched": 190},
     "endpoint_resend_position": {"name": NAME, "cap": 10},
     "endpoint_resent_scan": {**SCAN, "name": NAME, "after": 190},
     "stop_resend": {**IDS, "actor": "Ada", "why": None},
