@@ -18,7 +18,7 @@ class StopResendPages(Pages):
         return [PageRoute("GET", _PATH, self._confirm, requires_write=True), PageRoute("POST", _PATH, self._stop)]
 
     async def _confirm(self, request: PortalRequest) -> Response:
-        # The page shows no count, which would need a scan of all the tenant's jobs.
+        # The page shows no count, which can require a scan of all the tenant's jobs.
         return self.templating.page(request, "resend_stop.html", endpoint=await self.endpoint(request), result=None)
 
     async def _stop(self, request: PortalRequest) -> Response:

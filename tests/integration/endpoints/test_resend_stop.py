@@ -5,11 +5,11 @@ from datetime import timedelta
 import pytest
 
 from relay.errors import NotFoundError
-from relay.operator.endpoints import resending, resending_delivered
+from relay.operator.endpoints import resend_stop, resending, resending_delivered
 from relay.operator.endpoints.resend_stop import StoppedResend, stop_all
 from relay.operator.endpoints.resending_delivered import DeliveredRange, resend_delivered
 from tests.integration.endpoints.commands import run_text
-from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, job
+from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, delivered_ago, job
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, claim_ids, retry
 from tests.support.engine.store import Store
 from tests.support.queries import rows
@@ -35,13 +35,33 @@ async def resend_three(scope, name, connection):
     return before
 
 
-async def test_stop_restores_each_delivery_across_batches(acme, name, connection, monkeypatch):
+@pytest.mark.parametrize("cap", [2, 100])
+async def test_stop_restores_each_delivery_across_batches(acme, name, connection, monkeypatch, cap):
+    monkeypatch.setattr(resend_stop, "UNFINISHED_CAP", cap)
     before = await resend_three(acme, name, connection)
     monkeypatch.setattr(resending, "MAX_JOBS", 1)
     monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 2)
     assert await stop_all(acme, name) == StoppedResend(3, 0, None)
     assert await rows(connection, DELIVERIES) == before
     assert await rows(connection, "SELECT FROM outbox.delivery") == []
+
+
+async def test_one_request_stops_a_resend_regardless_of_the_tenants_history(acme, name, connection, store, monkeypatch):
+    for entity_key in (None, None, "order-1", "order-1"):
+        for _ in range(3):
+            await job(connection, "acme", delivered_ago("3 h"))
+        await resending.resend(acme, await job(connection, "acme", DONE, entity_key=entity_key))
+    await claim(store, name, free=1)
+    monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 2)
+    assert await stop_all(acme, name, max_batches=1) == StoppedResend(3, 1, None)
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+async def test_cursor_is_the_id_after_which_the_stop_continues(acme, name, connection, monkeypatch, dry_run):
+    [_, (second, *_), _] = await resend_three(acme, name, connection)
+    monkeypatch.setattr(resending, "MAX_JOBS", 2)
+    assert await stop_all(acme, name, dry_run=dry_run, max_batches=1) == StoppedResend(2, 0, str(second))
+    assert await stop_all(acme, name, str(second), dry_run=dry_run, max_batches=1) == StoppedResend(1, 0, None)
 
 
 async def test_stop_unblocks_a_new_job(acme, name, connection, store):

@@ -35,6 +35,7 @@ CAPS = {
     "operator.endpoints.history": {"BATCH_SIZE": _PART_CAP, "_MERGE_SIZE": _PART_CAP, "_SORT_SIZE": _PART_CAP},
     "operator.endpoints.outcomes": {"SCAN_SIZE": _PART_CAP},
     "operator.endpoints.administration": {"_TOTAL_COUNT_CAP": _PART_CAP},
+    "operator.endpoints.resend_stop": {"UNFINISHED_CAP": _PART_CAP},
     "operator.endpoints.resending": {"MAX_JOBS": _PART_CAP, "SCAN_SIZE": _PART_CAP},
     "operator.endpoints.resending_delivered": {
         "SCAN_SIZE": _PART_CAP,

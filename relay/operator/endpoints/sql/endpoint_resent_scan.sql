@@ -1,18 +1,23 @@
 -- Finds resent jobs to stop. Scans the tenant's next `batch_size` jobs after the id `after`, for up to `limit`
--- unfinished jobs of the endpoint `name` that have been delivered before.
+-- unfinished jobs of the endpoint `name` that have been delivered before. If endpoint_resent_unfinished.sql has found
+-- them, the caller passes their `ids` and a `batch_size` of 0 instead.
 --
 -- Returns one row: their `ids` and `entity_keys`, how many of them are `running`, and the cursor for the next batch,
 -- which is null at the end.
 --
 -- locks   none; stop_resend.sql checks the status again.
--- index   job_tenant, which the row comparison forces; delivery_pkey.
+-- index   job_tenant, which the row comparison forces; job_pkey; delivery_pkey.
 -- order   id.
 WITH batch AS MATERIALIZED (
-    SELECT j.id, j.destination, j.entity_key, j.status, j.redrive AND j.finished_at IS NULL AS is_resent
+    (SELECT j.id, j.destination, j.entity_key, j.status, j.redrive AND j.finished_at IS NULL AS is_resent
+       FROM outbox.job j
+      WHERE (j.tenant, j.id) > (%(tenant)s::text, %(after)s::bigint) AND j.tenant <= %(tenant)s::text
+      ORDER BY j.tenant, j.id
+      LIMIT %(batch_size)s)
+     UNION ALL
+    SELECT j.id, j.destination, j.entity_key, j.status, j.redrive AND j.finished_at IS NULL
       FROM outbox.job j
-     WHERE (j.tenant, j.id) > (%(tenant)s::text, %(after)s::bigint) AND j.tenant <= %(tenant)s::text
-     ORDER BY j.tenant, j.id
-     LIMIT %(batch_size)s
+     WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.tenant = %(tenant)s::text) IS TRUE
 ),
 found AS MATERIALIZED (
     SELECT b.id, b.entity_key, b.status
