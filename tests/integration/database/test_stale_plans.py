@@ -39,6 +39,7 @@ ALLOWED = {
     "endpoint_counts": {"endpoint"},
     "endpoint_keys": {"endpoint"},
     "finite_times": {"job"},
+    "record_earlier_pruning": {"endpoint"},
     "unsealed_filters": {"endpoint"},
 }
 
