@@ -1,3 +1,3 @@
 """The outbox relay: delivers jobs that were written to PostgreSQL in a business transaction to webhooks."""
 
-__version__ = "1.19.1"
+__version__ = "1.20.0"
