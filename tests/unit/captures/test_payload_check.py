@@ -80,15 +80,6 @@ IS_DELETED = {"path": "$.op", "eq": "deleted"}
 NO_UPDATES = ["pages.created", "pages.deleted"]
 IS_OR_WAS_PUBLIC = {"any": [ROW_PUBLIC, {"path": "$.old.public", "eq": True}]}
 PUT_TITLE = {**PUT, "body": {"title": "{$.row.title}"}}
-TWO_IDS = {"path": "/upsert", "body": {"id": "{entity_key}", "page_id": "{$.id}"}}
-PUT_BY_KEY = {**PUT, "path": "/{entity_key}"}
-DELETE_WITH_TOPIC = {**DELETE, "body": {"reason": "{topic}"}}
-
-
-def two_tables(requests):
-    deletes = {"pages.deleted": DELETE_WITH_TOPIC, "users.deleted": DELETE_WITH_TOPIC}
-    return {"topics": ["*"], "requests": requests | deletes}
-
 
 MISTAKES = {
     "filter without row": ({"filter": PUBLIC}, CHANGE, "every job of pages is discarded: use $.row.public"),
@@ -179,21 +170,10 @@ MISTAKES = {
        for name in ("upsert", "upserted", "saved", "added", "write", "new")},
     "misnamed write entry that posts": (
         {"requests": {"pages.upsert": indexed("id"), "pages.deleted": DELETE}}, {}, "pages.upsert matches no topic"),
-    "misnamed delete entry that posts": (
-        {"requests": {"pages.created": PUT, "pages.updated": PUT, "pages.purged": BATCH_DELETE}}, {},
-        "pages.purged matches no topic"),
-    "null inside the document": (
-        {"requests": {"*": {**PUT, "body": {"doc": "{$.record}"}}}}, SUPABASE, "sends pages.deleted as PUT"),
-    "delete names the other id in its query": (
-        mirror(TWO_IDS, delete_where(id="eq.{entity_id}")), {}, "identifies them by {entity_key}"),
-    "delete names the other id in its body": (
-        mirror(TWO_IDS, {"path": "/delete", "body": {"ids": ["{entity_id}"]}}), {}, "identifies them by {entity_key}"),
     "dotted prefix only in deletes": (
         mirror(PUT, {**DELETE, "path": "/page.{entity_id}"}), {}, "by page.{entity_id}, but"),
-    "other key in query": (mirror(PUT_BY_KEY, delete_where(key="{entity_id}")), {}, "identifies them by {entity_key}"),
-    "other keys in body": (
-        mirror(indexed("code"), {**BATCH_DELETE, "body": {"keys": ["{entity_id}"]}}), {}, 'set primaryKey to "id"'),
-    "table named only in the delete": (two_tables({"*": PUT}), {}, "pages, users"),
+    "null inside the document": (
+        {"requests": {"*": {**PUT, "body": {"doc": "{$.record}"}}}}, SUPABASE, "sends pages.deleted as PUT"),
 }  # fmt: skip
 
 CORRECT = {
@@ -319,6 +299,15 @@ CORRECT = {
         {"requests": {"pages.saved": {**PUT, "path": "/{entity_id}/saved"}, "pages.deleted": DELETE}}, {}),
     "application notice with a mirror": (
         {"requests": {"pages.saved": {"path": "/saved"}, "pages.deleted": DELETE}}, {}),
+    "application delete with document writes": (
+        {"requests": {"pages.created": PUT, "pages.updated": PUT, "pages.erased": BATCH_DELETE}}, {}),
+    "same dotted prefix": (mirror(*({**each, "path": "/page.{entity_id}"} for each in (PUT, DELETE))), {}),
+    "operator before a path's id": (mirror(PUT, delete_where(id="eq.{entity_id}")), {}),
+    "delete by a nested id": (
+        mirror({"method": "PUT", "body": {"id": "{entity_key}", "metadata": {"id": "{entity_id}"}}},
+               {"path": "/delete", "body": {"filter": {"id": "{entity_id}"}}}), {}),
+    "delete by a cache tag": (
+        mirror({**PUT, "body": {"tag": "{entity_key}", "doc": "{$}"}}, delete_where(key="{entity_key}")), {}),
     "application delete with webhooks": ({"requests": {"pages.purged": BATCH_DELETE}}, {}),
     "application delete with a mirror": (
         {"requests": {"pages.*": {**DELETE, "when": IS_DELETED, "otherwise": PUT}, "pages.purged": BATCH_DELETE}},
@@ -329,19 +318,6 @@ CORRECT = {
         {"requests": {"*": {**PUT, "method": "PATCH", "body": {"doc": "{$.record}"}}}}, SUPABASE),
     "record and old_record": (
         {"requests": {"*": {**PUT, "body": {"new": "{$.record}", "old": "{$.old_record}"}}}}, SUPABASE),
-    "index has its own primary key": (mirror(TWO_IDS, BATCH_DELETE), {}),
-    "delete names both ids": (
-        mirror(TWO_IDS, {"path": "/delete", "body": {"id": "{entity_id}", "page_id": "{entity_id}"}}), {}),
-    "same dotted prefix": (mirror(*({**each, "path": "/page.{entity_id}"} for each in (PUT, DELETE))), {}),
-    "operator before a path's id": (mirror(PUT, delete_where(id="eq.{entity_id}")), {}),
-    "same key in query": (mirror(PUT_BY_KEY, delete_where(key="{entity_key}")), {}),
-    "delete by a field named key": (
-        mirror({**PUT_BY_KEY, "body": {"key": "{$.id}"}}, delete_where(key="eq.{entity_id}")), {}),
-    "key in both queries": (mirror({**PUT, "query": {"key": "{entity_key}"}}, delete_where(key="{entity_key}")), {}),
-    "key with another id": (mirror(PUT, delete_where(key="{entity_key}", page="{entity_id}")), {}),
-    "topic in writes and deletes": (two_tables({"*": {**PUT, "body": {"type": "{topic}", "doc": "{$}"}}}), {}),
-    "table as a literal in writes": (
-        two_tables({f"{name}.*": {**PUT, "body": {name: "{$}"}} for name in ("pages", "users")}), {}),
 }  # fmt: skip
 
 

@@ -26,7 +26,6 @@ _PATH_FIELD = re.compile(r"\{(\$[^{}|]*)\}")
 # The parts of a path segment that do not belong to the id, as in `42.json`, `42:update` and `Items('42')`.
 _SEGMENT_SYNTAX = re.compile(r"^\w+\((?:\w+=)?'?|'?\)$|[.:]\w+$")
 _ENTITY_FIELDS = ("entity_id", "entity_key", "entity_key_sha256")
-_TABLE_FIELDS = ("topic", "entity_key", "entity_key_sha256")
 _GUIDE = "docs/produce/mirroring.md#document-ids"
 
 
@@ -50,39 +49,25 @@ def check_documents(subscription: Subscription) -> Iterator[str]:
 
 def check_shared_ids(subscriptions: Sequence[Subscription]) -> Iterator[str]:
     """Yields a warning if two tables with numeric primary keys write and delete documents at the same path."""
-    tables_by_path = defaultdict[tuple[str, str], list[str]](list)
+    tables_by_path = defaultdict[str, list[str]](list)
     for subscription in subscriptions:
         table = subscription.table
         kinds = [table.columns[name].kind for name in table.capture.key if name in table.columns]
-        for path, body in set(_addresses(subscription)) if subscription.is_mirror and kinds == ["number"] else ():
+        # A body can say which table the id belongs to.
+        deletes = [
+            each.template
+            for each in subscription.requests()
+            if each.template.method == "DELETE" and not (each.template.body and _body_fields(each))
+        ]
+        for path in {template.path for template in deletes} if subscription.is_mirror and kinds == ["number"] else ():
             if "{entity_id}" in path and "{entity_key}" not in path:
-                tables_by_path[path, body].append(table.name)
-    for (path, _), names in sorted(tables_by_path.items()):
+                tables_by_path[path].append(table.name)
+    for path, names in sorted(tables_by_path.items()):
         if len(names) > 1:
             yield (
                 f"requests uses the path {path} for {join_names(names)}, so rows with equal primary keys overwrite and "
                 "delete each other's documents: use a separate path per table, or use {entity_key}"
             )
-
-
-def _addresses(subscription: Subscription) -> Iterator[tuple[str, str]]:
-    """Yields a path and a body template that another table must not share. The body is empty if it is irrelevant."""
-    requests = list(subscription.requests())
-    for delete in (each for each in requests if each.template.method == "DELETE"):
-        path = delete.template.path
-        if not (delete.template.body and _body_fields(delete)):
-            yield path, ""
-            continue
-        # The delete's body can say which table the id belongs to, but then the writes must say so too.
-        for write in requests:
-            if write.template.method == "PUT" and write.template.path == path and not _names_table(write):
-                yield path, json.dumps(_document(write))
-
-
-def _names_table(request: Request) -> bool:
-    table = request.payload.find(("table",))
-    has_field = any(field.name in _TABLE_FIELDS for field in _body_fields(request))
-    return has_field or any(value is table for value in _nested_values(request))
 
 
 def _is_unrenderable(write: Request) -> bool:
@@ -124,7 +109,7 @@ def _absent_id_warning(write: Request, primary_key: str) -> str | None:
 
 
 def _other_id_warning(write: Request, primary_key: str | None, delete: Request) -> str | None:
-    name, target = _delete_target(delete, primary_key)
+    target = _delete_target(delete, primary_key)
     deleted_id = _path_id(delete) or target or _entity_field(delete)
     if deleted_id is None:
         return None
@@ -137,10 +122,6 @@ def _other_id_warning(write: Request, primary_key: str | None, delete: Request) 
         whole_id = rf"(?<![\w{dot}:}}-]){re.escape(_expand(written, write.payload))}(?![\w{{-])"
         return bool(re.search(whole_id, _expand(target or "", delete.payload)))
 
-    if name in ("key", "keys"):
-        fields = [_document_field(write, "key"), *(text for each, text in _named_texts(write) if each == "key")]
-        if any(is_deleted(text) for text in fields if text):
-            return None  # the delete selects by the field named `key`, whatever the id is
     if target and primary_key and (written_id := _document_field(write, primary_key)):
         is_same = is_deleted(written_id)
         fix = _primary_key_fix(write, primary_key) if "{$" in written_id and "{entity_" in deleted_id else fix
@@ -150,10 +131,8 @@ def _other_id_warning(write: Request, primary_key: str | None, delete: Request) 
     elif target and (written_id := _path_id(write)):
         is_same = is_deleted(written_id)
     elif target and (written_id := _document_field(write, "id")) and "{entity_" in _expand(written_id, write.payload):
-        # `id` is only a convention, so the receiver may take another field, unless the delete names only `id`.
-        is_by_id = name in ("id", "ids") and len(_row_texts(delete)) == 1
-        others = [] if is_by_id else [text for _, text in _body_texts(write) if "{" in text]
-        is_same = any(map(is_deleted, [written_id, *others]))
+        # `id` is only a convention, so the receiver may take another field that has the deleted value.
+        is_same = is_deleted(written_id) or any(is_deleted(text) for _, text in _body_texts(write) if "{" in text)
     else:
         # The id is unknown, but a receiver cannot find a document by a value that no write has sent.
         has_key = len(capture.key) == 1 and capture.key[0] in _sent_columns(write)
@@ -206,29 +185,14 @@ def _body_id(request: Request) -> str | None:
     )
 
 
-def _delete_target(delete: Request, primary_key: str | None) -> tuple[str, str | None]:
-    """Returns the name, if any, and the text of the part of a delete that contains the document's id.
-
-    The text is None if the delete may select by another field.
-    """
+def _delete_target(delete: Request, primary_key: str | None) -> str | None:
+    """Returns the part of a delete that contains the document's id, or None if it may select by another field."""
+    path, _, query = delete.template.path.partition("?")
     if _path_id(delete):
-        return "", unquote(delete.template.path.partition("?")[0])
-    if body_id := _body_id(delete):
-        return "", body_id
-    texts = _row_texts(delete)
-    # If the delete identifies the row in a second way, `key` can be something else, such as a partition key.
-    names = ("id", "ids", primary_key, *(("key", "keys") if len(texts) == 1 else ()))
-    return next(((name, text) for name, text in texts if name in names and "{entity_" in text), ("", None))
-
-
-def _named_texts(request: Request) -> list[tuple[str, str]]:
-    return [*parse_qsl(request.template.path.partition("?")[2]), *_body_texts(request)]
-
-
-def _row_texts(request: Request) -> list[tuple[str, str]]:
-    """Returns the query parameters and body members that contain the entity key or a payload path."""
-    texts = _named_texts(request)
-    return [(name, text) for name, text in texts if name and ("{entity_" in text or "{$" in text)]
+        return unquote(path)
+    named = [*parse_qsl(query), *_body_texts(delete)]
+    ids = (text for name, text in named if name in ("id", "ids", primary_key) and "{entity_" in text)
+    return _body_id(delete) or next(ids, None)
 
 
 def _body_texts(request: Request) -> list[tuple[str, str]]:

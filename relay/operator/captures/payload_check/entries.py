@@ -54,13 +54,11 @@ def _is_meant_for(entry: RequestTemplate, payload: Payload, subscription: Subscr
     is_similar = difflib.get_close_matches(name, _EVENT_NAMES[payload.event], cutoff=_MIN_SIMILARITY)
     if is_similar or (payload.event == "deleted" and entry.method == "DELETE"):
         return True
-    if subscription.entry(payload) is not DEFAULT_TEMPLATE:
+    if payload.event == "deleted" or subscription.entry(payload) is not DEFAULT_TEMPLATE:
         return False
-    # The entry is the missing half of a mirror, which has an entry for only its writes or only its deletes.
-    deletes = is_delete(entry, subscription.destination)
-    if payload.event == "deleted":
-        return deletes and any(_is_document_write(each.template) for each in subscription.requests())
-    return not deletes and subscription.is_mirror and name in _WRITE_NAMES and _is_document_write(entry)
+    # The entry is the missing half of a mirror, which has an entry for only its deletes.
+    is_write = not is_delete(entry, subscription.destination) and _is_document_write(entry)
+    return is_write and subscription.is_mirror and name in _WRITE_NAMES
 
 
 def _is_document_write(template: RequestTemplate) -> bool:
