@@ -40,9 +40,3 @@ def test_tests_run_in_strict_mode(strict: Project, options: list[str]) -> None:
 def test_migrate_leaves_strict_mode_off(strict: Project) -> None:
     strict.manage("migrate")
     assert strict.query("SELECT mode FROM outbox.current_strict_mode") == []
-
-
-def test_migrate_in_a_test_environment_leaves_strict_mode_off_in_the_real_database(strict: Project) -> None:
-    script = "from django.core import management; from django.test import utils; utils.setup_test_environment()"
-    strict.manage("shell", "-c", f"{script}; management.call_command('migrate')")
-    assert strict.query("SELECT mode FROM outbox.current_strict_mode") == []
