@@ -111,6 +111,8 @@ GRANT SELECT ON outbox.current_strict_mode, outbox.strict_commit TO outbox_relay
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 -- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.
 GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
+-- Only pg_dump reads this sequence.
+GRANT SELECT ON SEQUENCE outbox.replay_id_seq TO outbox_relay;
 
 -- This function reads only its arguments. PUBLIC keeps it available to a replica role whose grants are managed manually.
 GRANT EXECUTE ON FUNCTION outbox.content_bytes TO PUBLIC, outbox_relay;

@@ -8,7 +8,9 @@ from relay.engine.fleet.store import FleetStore
 from relay.model.served import ServedDestinations
 from relay.operator.destinations.registry import Destinations
 from tests.integration.schema.privileges import allowed_statements, is_denied
+from tests.support.postgres import Postgres
 from tests.support.queries import Connection, column, value
+from tests.support.schema.dump_restore import run_pg_program
 from tests.support.schema.rows import insert
 
 EVERYBODY_REFUSED = [
@@ -142,10 +144,10 @@ async def test_reader_role_can_read_all_columns_of_every_table_except_endpoint(
     assert [table for table in tables if await is_denied(viewer, f"TABLE {table}")] == ["outbox.endpoint"]
 
 
-async def test_relay_role_can_read_every_table_as_pg_dump_requires(connection: Connection, replica: Connection) -> None:
-    query = "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
-    tables = await column(connection, query)
-    assert [table for table in tables if await is_denied(replica, f"TABLE {table}")] == []
+def test_relay_role_can_dump_the_outbox(postgres: Postgres, database: str, replica: Connection, tmp_path) -> None:
+    dsn, dump = make_conninfo(database, user=replica.info.user), tmp_path / "dump.sql"
+    run_pg_program(postgres, "pg_dump", "--schema=outbox", "--role=outbox_relay", f"--file={dump}", dsn)
+    assert "COPY outbox.job " in dump.read_text()
 
 
 async def test_reader_role_can_read_destination_and_replica_status(database: str) -> None:

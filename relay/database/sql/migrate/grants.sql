@@ -76,7 +76,7 @@ BEGIN
     GRANT SELECT, INSERT, UPDATE ON outbox.mutex, outbox.erasure TO outbox_relay;
     GRANT SELECT ON outbox.migration TO outbox_relay;
     GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
-    GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq TO outbox_relay;
+    GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq, outbox.replay_id_seq TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill,
                               outbox.failure_state, outbox.has_older_replica
