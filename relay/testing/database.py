@@ -113,7 +113,7 @@ class JobStore:
         self._earlier_endpoints: list[str] = []
         self._owned: set[tuple[int | None, str | None]] = set()
         self._has_set_strict_mode = False
-        self._previous_strict_mode: str | None = None
+        self._previous_strict_mode = "off"
 
     def begin(self) -> None:
         """Starts a test: deletes all timers, resets the destinations, and records the existing jobs and endpoints.
@@ -130,20 +130,20 @@ class JobStore:
     def begin_strict_mode(self, mode: str) -> None:
         """Sets the strict mode until `end_strict_mode`. Raises RelayError if the mode is invalid."""
         try:
-            [(self._previous_strict_mode, _)] = self._run("begin_strict_mode", mode=str(mode))
+            self._previous_strict_mode = self._swap_strict_mode(str(mode))
         except errors.InvalidParameterValue as error:
             raise RelayError(f"outbox_strict_mode: {error.diag.message_primary}") from None
         self._has_set_strict_mode = True
 
     def end_strict_mode(self) -> None:
         """Restores the database's own strict mode, so that this test's mode does not apply to the next test."""
-        if not self._has_set_strict_mode:
-            return
-        with contextlib.suppress(errors.UndefinedTable):
-            if self._previous_strict_mode is None:
-                self._run("end_strict_mode")
-            else:
-                self._run("begin_strict_mode", mode=self._previous_strict_mode)
+        if self._has_set_strict_mode:
+            with contextlib.suppress(errors.UndefinedTable):
+                self._swap_strict_mode(self._previous_strict_mode)
+
+    def _swap_strict_mode(self, mode: str) -> str:
+        rows = self._run("end_strict_mode") if mode == "off" else self._run("begin_strict_mode", mode=mode)
+        return str(rows[0][0] or "off") if rows else "off"
 
     def add_endpoint(self, tenant: str, url: str, topics: Sequence[str], secret: str) -> str:
         """Adds an endpoint and returns its name. Raises psycopg's CheckViolation for an invalid argument."""

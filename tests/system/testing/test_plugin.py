@@ -187,7 +187,10 @@ def test_the_databases_strict_mode_is_restored_after_a_test(
     application.execute("SELECT outbox.set_strict_mode(%s)", [database_mode])
     outbox.end()
     outbox.begin(test_mode)
-    next_test(outbox)
+    with application.transaction():  # a fixture that outlives the test
+        application.execute("LOCK outbox.job IN ROW EXCLUSIVE MODE")
+        outbox.end()
+    outbox.begin()
     try:
         application.execute(INSERT)
     except psycopg.IntegrityError:
