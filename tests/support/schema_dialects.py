@@ -292,6 +292,16 @@ CASES |= {
     "subtype that an unused union maps": Case(
         _document(_ref("Card"), Payment=_BASE, Unused=_MAPPED_UNION, **_SUBTYPES), [CARD | {"method": "card"}], [CARD]
     ),
+    "mapped subtype that an unused union also maps": Case(
+        _document(
+            _ref("Card"),
+            Payment=_BASE | _discriminator(card="Card", transfer="Transfer"),
+            Unused=_UNION | _discriminator(internal="Card"),
+            **_SUBTYPES,
+        ),
+        [CARD | {"method": "card"}],
+        [CARD | {"method": "internal"}],
+    ),
     "unions that map one tag to different subtypes": Case(
         _document(
             record(**{name: {"oneOf": [_ref(name)], **_discriminator(main=name)} for name in _SUBTYPES}),

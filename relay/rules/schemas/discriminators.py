@@ -87,8 +87,9 @@ class DiscriminatorResolver:
             return
         mapping = {tag: name for node in family.values() for tag, name in _mapping(node).items()}
         # A subtype's tag is written into the subtype, so it must agree with the unions outside the hierarchy.
+        unmapped = family.keys() - mapping.values()
         outside = [
-            (tag, name) for tag, name in self._mapped_tags.get(field, []) if name in family and tag not in mapping
+            (tag, name) for tag, name in self._mapped_tags.get(field, []) if name in unmapped and tag not in mapping
         ]
         for node in family.values():
             node.pop("discriminator", None)
