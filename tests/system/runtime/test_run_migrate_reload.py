@@ -17,8 +17,10 @@ def crm(topics: list[str], path: str = "internal", **settings: object) -> dict[s
     return {"crm": {"url": f"http://127.0.0.1:1/{path}", "topics": topics, **settings}}
 
 
-async def start(installation: Installation, name: str, topics: list[str], **groups: Any) -> Replica:
-    installation.configure_one(name, crm(topics), **groups)
+async def start(
+    installation: Installation, name: str, topics: list[str], path: str = "internal", **groups: Any
+) -> Replica:
+    installation.configure_one(name, crm(topics, path), **groups)
     replica = await installation.spawn(name, ("run", "--migrate"))
     await replica.event("replica_started")
     return replica
@@ -75,8 +77,33 @@ async def test_old_replica_that_reloads_leaves_the_topic_of_a_newer_replica(
     await start(installation, "new", MORE)
     await old.stop()
     await start(installation, "old", FEWER)
-    # After the first reload, the old replica has the most recent configuration.
     for path in ("rotated", "rotated-again"):
         await reload(installation, "old", crm(FEWER, path))
         await until(connection, "SELECT count(DISTINCT fingerprint) = 2 FROM outbox.replica_topics")
         assert await value(connection, TOPICS) == MORE
+
+
+async def test_old_replica_that_reloads_leaves_the_topic_of_a_newer_replica_that_is_restarting(
+    installation: Installation, connection: Connection
+) -> None:
+    old = await start(installation, "old", FEWER)
+    new = await start(installation, "new", MORE)
+    await old.stop()
+    await start(installation, "old", FEWER)
+    await new.stop()
+    await reload(installation, "old", crm(FEWER, "rotated"))
+    assert await value(connection, TOPICS) == MORE
+
+
+async def test_order_of_reloads_does_not_make_an_old_replica_the_newer_one(
+    installation: Installation, connection: Connection
+) -> None:
+    old = await start(installation, "old", FEWER)
+    await start(installation, "new", MORE)
+    for name, topics, hashes in (("new", MORE, 2), ("old", FEWER, 1)):
+        await reload(installation, name, crm(topics, "rotated"))
+        await until(connection, f"SELECT count(DISTINCT fingerprint) = {hashes} FROM outbox.replica_topics")  # noqa: S608
+    await old.stop()
+    await start(installation, "old", FEWER, path="rotated")
+    await reload(installation, "old", crm(FEWER, "rotated-again"))
+    assert await value(connection, TOPICS) == MORE

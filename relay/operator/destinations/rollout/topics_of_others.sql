@@ -4,7 +4,8 @@
 -- If `is_starting` is true, omits the destinations of the replicas that `name` supersedes: replicas with another
 -- fingerprint and an earlier configuration. `name` would send their topics to another URL, or without their templates.
 -- The fingerprint does not apply to the endpoint topic catalog, `catalog`. For a reload, `fingerprint` and
--- `first_seen_at` replace the values in the row of `name`. Otherwise, they are null.
+-- `first_seen_at` replace the values in the row of `name`. Otherwise, they are null. A reload removes topics without
+-- a grace period, so it also counts the replicas that have just stopped, and may be restarting.
 --
 -- locks   none.
 -- index   replica_pkey, replica_topics_pkey. outbox.replica_topics is also scanned: about one row per replica.
@@ -13,7 +14,8 @@ SELECT d.key AS destination, array_agg(DISTINCT p.topic) AS topics
   FROM outbox.replica_topics t
  CROSS JOIN LATERAL jsonb_each(t.topics) d
  CROSS JOIN LATERAL jsonb_array_elements_text(d.value) AS p (topic)
- WHERE t.replica <> %(name)s AND NOT t.stopped
+ WHERE t.replica <> %(name)s
+   AND (NOT t.stopped OR %(fingerprint)s::text IS NOT NULL AND t.expires_at > now() - %(alive)s::interval)
    AND (t.expires_at > now()
         OR %(include_silent)s::boolean AND t.expires_at > now() - interval '1 hour'
         OR EXISTS (SELECT

@@ -1,8 +1,9 @@
 -- Publishes a replica's configuration. The replica counts as running for `for_s` seconds even without a heartbeat. A
 -- running replica rewrites its row at least every minute or with every visit.
 --
--- The row inherits `first_seen_at` from the rows with the same configuration. Rows are deleted a day after they expire,
--- or after an hour if this row replaces them, so that frequent restarts do not fill the table.
+-- The row inherits `first_seen_at` from the rows with the same configuration. It also keeps that time when a reload
+-- changes only the fingerprint, because the order of reloads says nothing about the order of deployments. Rows are
+-- deleted a day after they expire, or after an hour if this row replaces them, so that restarts do not fill the table.
 --
 -- Returns `first_seen_at`, and whether any replica has postponed the removal of a topic that this replica could remove.
 --
@@ -12,7 +13,7 @@
 WITH same AS (
     SELECT s.replica, s.first_seen_at
       FROM outbox.replica_topics s
-     WHERE s.fingerprint = %(fingerprint)s AND s.topics = %(topics)s::jsonb
+     WHERE (s.fingerprint = %(fingerprint)s OR s.replica = %(name)s) AND s.topics = %(topics)s::jsonb
        AND (s.expires_at >= now() - interval '1 day' OR s.replica = %(name)s)
 ),
 expired AS (
