@@ -163,21 +163,16 @@ class PayloadBudget:
         # not, and may exceed the allowance with the brief second copy.
         is_only_claim = parts == 1 and not self._multiple_databases
         allowance = self._allowance(account.tier, self.ceiling // 2)
-        # These receivers may well hang. Leave a quarter of the ceiling for grants, which cover only one job each.
         if account.allocation.is_failing or account.allocation.health_class == "untried":
-            shared = self._shared_by_grants(account.tier) if is_only_claim else self.ceiling // 2
-            allowance = min(allowance, shared - self.ceiling // 4 - self.in_use)
+            # These receivers may well hang. Leave most of the memory for grants, which cover only one job each.
+            allowance = min(allowance, self.ceiling // 4 - self.in_use)
         return min(self._free_ceiling(), 2 * allowance if is_only_claim else allowance) // parts
 
     def _room_for_grant(self, tier: Tier) -> int:
-        return min(self._free_ceiling(), self._allowance(tier, self._shared_by_grants(tier)))
-
-    def _shared_by_grants(self, tier: Tier) -> int:
-        """Returns the total that destinations other than prompt ones may hold before this tier's grants stop."""
-        half = self.ceiling // 2
-        if tier in ("slow", "failing"):
-            return half
-        return max(half, self.ceiling - max(self.ceiling // 4, _MIN_RESERVE_BYTES))
+        shared = self.ceiling // 2
+        if tier not in ("slow", "failing"):
+            shared = max(shared, self.ceiling - max(self.ceiling // 4, _MIN_RESERVE_BYTES))
+        return min(self._free_ceiling(), self._allowance(tier, shared))
 
     def _free_ceiling(self) -> int:
         """Returns the unused part of the ceiling. A grant counts twice, like the result of a claim."""

@@ -97,14 +97,20 @@ def test_single_slow_destination_gets_half_of_the_budget():
     assert memory.concurrency(memory.add("slow", MIB, 5.0)) in {7, 8, 9}
 
 
-@pytest.mark.parametrize("latency_s", [None, 2.0], ids=["untried", "slow"])
-def test_memory_limit_that_fits_the_budget_does_not_slow_a_single_destination(latency_s):
+def test_memory_limit_that_fits_the_budget_does_not_limit_a_single_slow_destination():
     def ramp(ceiling_mib):
         memory = Memory(64, ceiling_mib)
-        name = memory.add("shop", MIB, latency_s)
+        name = memory.add("shop", MIB, 2.0)
         return [memory.claim(name, slots=64) or memory.in_flight(name) for _ in range(4)]
 
     assert ramp(64) == ramp(10_000)
+
+
+def test_destination_that_hangs_from_the_start_leaves_memory_for_a_slow_destination():
+    memory = Memory(28, 28)
+    memory.concurrency(memory.add("hung", MIB))
+    memory.claim(name := memory.add("slow", 100_000, 2.0), slots=64)
+    assert memory.in_flight(name) == 64
 
 
 @pytest.mark.parametrize("latency_s", [None, 0.1], ids=["untried", "was fast"])
