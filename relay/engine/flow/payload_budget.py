@@ -159,8 +159,8 @@ class PayloadBudget:
         """Returns the memory that one of `parts` statements may use for a destination, for both copies of a result."""
         if self._wait_queues[account.tier]:
             return 0
-        # Concurrent statements do not see each other's results, so they need a margin. A claim on the only database does
-        # not, and may exceed the allowance with the brief second copy.
+        # Concurrent statements do not see each other's results, so they need a margin. A claim on the only database
+        # does not, and may exceed the allowance with the brief second copy.
         is_only_claim = parts == 1 and not self._multiple_databases
         allowance = self._allowance(account.tier, self.ceiling // 2)
         if account.allocation.is_failing or account.allocation.health_class == "untried":

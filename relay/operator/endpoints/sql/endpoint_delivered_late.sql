@@ -3,7 +3,7 @@
 -- and resent jobs that are unfinished or dead.
 --
 -- Each of the three sources is limited to `cap` rows. If one reaches the limit, `is_complete` is false. The finished
--- jobs are those of all tenants from `finished_from` onward: `since`, or the previous page's `last_finished_at`.
+-- jobs of all tenants are read from `finished_from` onward: `since`, or the previous page's `last_finished_at`.
 --
 -- locks   none.
 -- index   job_finished, job_lane and job_dead, which BETWEEN and ORDER BY force; job_pkey; operation_job;
