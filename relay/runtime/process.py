@@ -6,12 +6,10 @@ import random
 import secrets
 import sys
 from collections.abc import Sequence
-from datetime import datetime
 
 from relay.config import Settings
 from relay.config.memory import payload_plan
 from relay.config.sections import RetentionSection
-from relay.database.row import Row
 from relay.endpoints.budgets import EndpointBudgets
 from relay.engine.claim.idle_flag import NotifyLocks
 from relay.engine.dispatch.slots import SharedSlots
@@ -67,8 +65,6 @@ class Process:
         self.findings = ReplicaFindings()
         #: Set when the database may contain kept topics for this replica to remove; see kept_topics.py.
         self.kept_topics_found = asyncio.Event()
-        #: When any replica first used the configuration that this replica started with. None until it is published.
-        self.first_seen_at: datetime | None = None
         self._publication: tuple[Settings, Publication] | None = None
         self.failure_log = EndpointFailureLog()
         self.senders = senders
@@ -162,12 +158,6 @@ class Process:
             endpoint_topics = settings.endpoints.topics if settings.endpoints.enabled else ()
             self._publication = settings, await build_publication(list(self.destinations.values()), endpoint_topics)
         return self._publication[1]
-
-    def on_published(self, result: Row) -> None:
-        """Handles the result of topics_publish.sql."""
-        self.first_seen_at = self.first_seen_at or result.first_seen_at
-        if result.has_kept_topics:
-            self.kept_topics_found.set()
 
     def retention(self) -> RetentionSection:
         """Returns the current `retention` settings, which a reload may change."""

@@ -85,7 +85,8 @@ class RegistryReconciler:
         process = self._process
         if not process.settings.databases.is_present:
             [[row]] = await self._database.transact(publish_statement(process.locked_by, await process.publication()))
-            process.on_published(row)
+            if row.has_kept_topics:
+                process.kept_topics_found.set()
         self._is_published = True
 
     async def _compare_topics(self) -> None:

@@ -26,7 +26,6 @@ from relay.config.resolve import file_digest
 from relay.errors import ConfigError
 from relay.model.loop import LoopName
 from relay.runtime.ca_reload import CaReloader
-from relay.runtime.kept_topics import KeptTopicRemover
 from relay.runtime.replica import Replica
 from relay.telemetry import configure_logging, event, otel_env
 
@@ -35,9 +34,9 @@ _POLL_S = 3.0
 _DEBOUNCE_S = 0.5
 
 
-def reload_on_change(replica: Replica, configuration: Configuration, remover: KeptTopicRemover) -> None:
+def reload_on_change(replica: Replica, configuration: Configuration) -> None:
     """Adds the loop that reloads the configuration when its files change, or immediately on SIGHUP."""
-    reloader, loops = Reloader(replica, configuration, remover), replica.process.loops
+    reloader, loops = Reloader(replica, configuration), replica.process.loops
     loops.add(LoopName.RELOAD, reloader.step)
 
     def reload() -> None:
@@ -50,11 +49,10 @@ def reload_on_change(replica: Replica, configuration: Configuration, remover: Ke
 class Reloader:
     """Keeps the running configuration in sync with the files on disk. `configuration` is the one loaded at startup."""
 
-    def __init__(self, replica: Replica, configuration: Configuration, remover: KeptTopicRemover) -> None:
+    def __init__(self, replica: Replica, configuration: Configuration) -> None:
         self._started_with = configuration.settings
         self._configuration = configuration
         self._replica = replica
-        self._remover = remover
         self._ca_certificates = CaReloader(replica.process.senders, configuration.settings.endpoints.tls.ca_file)
         # The gRPC exporter reads its TLS files only at startup.
         self._grpc_files = {name: (file, file_digest(file)) for name, file in otel_env.grpc_tls_files().items()}
@@ -105,7 +103,7 @@ class Reloader:
         changed = await asyncio.to_thread(changed_keys, self._configuration, configuration)
         # `changed` does not cover skipped (invalid) destinations, so compare those separately.
         if changed or skipped != self._skipped:
-            await self._apply(configuration, usable)
+            self._apply(configuration, usable)
         if changed or requested or self._config_error:
             restart = keys_needing_restart(self._started_with, configuration.settings) + self._outdated_variables
             event(logging.INFO, "configuration_read", changed=changed, needs_restart=restart)
@@ -123,7 +121,7 @@ class Reloader:
         with contextlib.suppress(ConfigError):
             after = await asyncio.to_thread(refresh_secrets, settings, before)
             if names := [new.name for old, new in zip(before, after, strict=True) if old != new]:
-                await self._apply(Configuration(settings, after), merge_reloadable(settings, self._started_with))
+                self._apply(Configuration(settings, after), merge_reloadable(settings, self._started_with))
                 event(logging.INFO, "secrets_renewed", destinations=names)
 
     def _load(self, loop: asyncio.AbstractEventLoop) -> tuple[Configuration, Settings, Mapping[str, str]]:
@@ -144,8 +142,7 @@ class Reloader:
         sender.load_tls_files(destinations)
         return Configuration(settings, destinations), usable, skipped
 
-    async def _apply(self, configuration: Configuration, usable: Settings) -> None:
-        await self._remover.before_reload(configuration.destinations)
+    def _apply(self, configuration: Configuration, usable: Settings) -> None:
         self._replica.configure(usable, configuration.destinations)
         skipped = usable.broken_destinations()
         for name, reason in skipped.items():

@@ -15,7 +15,7 @@ from relay.database.connection.errors import DATABASE_ERRORS, to_relay_error
 from relay.errors import RelayError
 from relay.http.resources.limits import memory_limit_bytes, obtain_connection_budget
 from relay.runtime.garbage import collect_periodically
-from relay.runtime.kept_topics import KeptTopicRemover
+from relay.runtime.kept_topics import remove_when_unneeded
 from relay.runtime.migrate_and_sync import migrate_and_sync
 from relay.runtime.process import Process
 from relay.runtime.reload import reload_on_change
@@ -111,11 +111,10 @@ async def _run(
             process.warn_if_memory_low()
             watchdog.forward_to(_on_signal(replica))
             if until_idle is None:
-                remover = KeptTopicRemover(process)
-                reload_on_change(replica, Configuration(settings, destinations), remover)
+                reload_on_change(replica, Configuration(settings, destinations))
                 if kept:
                     process.kept_topics_found.set()
-                async with background_task(remover.run(), "kept topics"):
+                async with background_task(remove_when_unneeded(process), "kept topics"):
                     await replica.run(on_started)
             else:
                 summary = await until_idle.run(on_started)

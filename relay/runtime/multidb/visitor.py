@@ -183,7 +183,8 @@ class Visitor:
             process.locked_by, await process.publication(), for_s=2 * self._section.visit_s + 30
         )
         *results, [published] = await database.transact(("visit", parameters), *statements, publish)
-        process.on_published(published)
+        if published.has_kept_topics:
+            process.kept_topics_found.set()
         return results
 
     async def _check_schema(self) -> None:

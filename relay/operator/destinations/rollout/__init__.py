@@ -5,8 +5,8 @@ that only other replicas are configured with, and notes it in its own row. Any r
 those replicas are gone, unless `relay sync` has deleted the note in the meantime.
 
 Every replica delivers a kept topic with its own settings. A new deployment that changes those settings therefore keeps
-no topics for the replicas that it replaces, and a reload that changes them removes those topics; see
-topics_of_others.sql.
+no topics for the replicas that it replaces; see topics_of_others.sql. A reload must not apply that rule: replicas
+reload at different moments, so rotating a shared URL would remove topics that a running replica needs.
 
 | file           | for                                             |
 |----------------|-------------------------------------------------|

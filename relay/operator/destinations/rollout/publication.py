@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 
 from relay.database.connection.pool import Transaction
 from relay.database.statements import Statement, as_jsonb
@@ -28,18 +27,6 @@ class Publication:
     fingerprint: str
 
 
-@dataclass(frozen=True, slots=True)
-class Reload:
-    """A reload that changes a replica's fingerprint. Like a start, it supersedes replicas with earlier configurations.
-
-    `first_seen_at` belongs to the configuration that the replica started with. Otherwise, rotating a URL would make an
-    old replica supersede a newer one.
-    """
-
-    publication: Publication
-    first_seen_at: datetime | None
-
-
 async def build_publication(destinations: Sequence[Destination], endpoint_topics: Iterable[str]) -> Publication:
     """Returns the publication of a configuration. The hashing runs in a thread."""
     topics = collect_topics(destinations, endpoint_topics)
@@ -53,20 +40,10 @@ def publish_statement(replica: str, publication: Publication, *, for_s: float = 
 
 
 async def read_other_topics(
-    transaction: Transaction,
-    replica: str,
-    *,
-    include_silent: bool = False,
-    is_starting: bool = False,
-    reload: Reload | None = None,
+    transaction: Transaction, replica: str, *, include_silent: bool = False, is_starting: bool = False
 ) -> Topics:
     """Returns the combined topics of the other running replicas; see topics_of_others.sql."""
-    options = {
-        "include_silent": include_silent or reload is not None,
-        "is_starting": is_starting or reload is not None,
-        "fingerprint": reload and reload.publication.fingerprint,
-        "first_seen_at": reload and reload.first_seen_at,
-    }
+    options = {"include_silent": include_silent, "is_starting": is_starting}
     rows = await transaction.fetch("topics_of_others", {"name": replica, "catalog": ALL_ENDPOINTS, **options})
     return {row.destination: row.topics for row in rows}
 

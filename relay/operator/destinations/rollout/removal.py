@@ -10,7 +10,6 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.statements import as_jsonb
 from relay.model.endpoints import ALL_ENDPOINTS, EndpointPolicy
 from relay.operator.destinations.rollout.publication import (
-    Reload,
     Topics,
     read_kept_topics,
     read_other_topics,
@@ -20,17 +19,13 @@ from relay.operator.endpoints.catalog import read_catalog, write_catalog
 from relay.rules.matching.topics import find_still_needed, find_uncovered
 
 
-async def find_unneeded(
-    database: Database, replica: str, configured: Topics, reload: Reload | None = None
-) -> Topics | None:
+async def find_unneeded(database: Database, replica: str, configured: Topics) -> Topics | None:
     """Returns the kept topics that no running replica has, or None if `replica` has no kept topics left to wait for.
 
-    `configured` contains the topics of `replica`, which removes topics only from the destinations listed there. The
-    replicas that `reload` supersedes do not count as running.
+    `configured` contains the topics of `replica`, which removes topics only from the destinations listed there.
     """
     async with database.transaction() as transaction:
-        kept = await read_kept_topics(transaction)
-        needed = await read_other_topics(transaction, replica, reload=reload)
+        kept, needed = await read_kept_topics(transaction), await read_other_topics(transaction, replica)
     pending = {name: find_uncovered(topics, configured[name]) for name, topics in kept.items() if name in configured}
     return {name: find_uncovered(topics, needed.get(name, ())) for name, topics in pending.items() if topics} or None
 
@@ -43,7 +38,6 @@ async def remove_kept_topics(
     *,
     configured: Sequence[str],
     endpoints: EndpointPolicy | None,
-    reload: Reload | None = None,
 ) -> list[str]:
     """Removes kept `topics` from the destination `name`, or from the catalog. Returns the topics that it has lost.
 
@@ -53,7 +47,7 @@ async def remove_kept_topics(
     async with database.transaction() as transaction:
         await transaction.fetch("registry_lock", {})
         kept = (await read_kept_topics(transaction)).get(name, ())
-        needed = (await read_other_topics(transaction, replica, reload=reload)).get(name, ())
+        needed = (await read_other_topics(transaction, replica)).get(name, ())
         before = await _read_topics(transaction, name)
         after = [topic for topic in before if topic not in kept or topic not in topics]
         # Removing `order.*` must leave `order.paid` for a replica that has only that topic.

@@ -3,9 +3,7 @@
 --
 -- If `is_starting` is true, omits the destinations of the replicas that `name` supersedes: replicas with another
 -- fingerprint and an earlier configuration. `name` would send their topics to another URL, or without their templates.
--- The fingerprint does not apply to the endpoint topic catalog, `catalog`. For a reload, `fingerprint` and
--- `first_seen_at` replace the values in the row of `name`. Otherwise, they are null. A reload removes topics without
--- a grace period, so it also counts the replicas that have just stopped, and may be restarting.
+-- The fingerprint does not apply to the endpoint topic catalog, `catalog`.
 --
 -- locks   none.
 -- index   replica_pkey, replica_topics_pkey. outbox.replica_topics is also scanned: about one row per replica.
@@ -14,8 +12,7 @@ SELECT d.key AS destination, array_agg(DISTINCT p.topic) AS topics
   FROM outbox.replica_topics t
  CROSS JOIN LATERAL jsonb_each(t.topics) d
  CROSS JOIN LATERAL jsonb_array_elements_text(d.value) AS p (topic)
- WHERE t.replica <> %(name)s
-   AND (NOT t.stopped OR %(fingerprint)s::text IS NOT NULL AND t.expires_at > now() - %(alive)s::interval)
+ WHERE t.replica <> %(name)s AND NOT t.stopped
    AND (t.expires_at > now()
         OR %(include_silent)s::boolean AND t.expires_at > now() - interval '1 hour'
         OR EXISTS (SELECT
@@ -26,6 +23,5 @@ SELECT d.key AS destination, array_agg(DISTINCT p.topic) AS topics
         OR NOT EXISTS (SELECT
                          FROM outbox.replica_topics own
                         WHERE own.replica = %(name)s
-                          AND coalesce(%(fingerprint)s::text, own.fingerprint) <> t.fingerprint
-                          AND coalesce(%(first_seen_at)s::timestamptz, own.first_seen_at) > t.first_seen_at))
+                          AND own.fingerprint <> t.fingerprint AND own.first_seen_at > t.first_seen_at))
  GROUP BY d.key

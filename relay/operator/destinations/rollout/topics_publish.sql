@@ -1,11 +1,10 @@
 -- Publishes a replica's configuration. The replica counts as running for `for_s` seconds even without a heartbeat. A
 -- running replica rewrites its row at least every minute or with every visit.
 --
--- The row inherits `first_seen_at` from the rows with the same configuration. It also keeps that time when a reload
--- changes only the fingerprint, because the order of reloads says nothing about the order of deployments. Rows are
--- deleted a day after they expire, or after an hour if this row replaces them, so that restarts do not fill the table.
+-- The row inherits `first_seen_at` from the rows with the same configuration. Rows are deleted a day after they expire,
+-- or after an hour if this row replaces them, so that frequent restarts do not fill the table.
 --
--- Returns `first_seen_at`, and whether any replica has postponed the removal of a topic that this replica could remove.
+-- Returns whether any replica has postponed the removal of a topic that this replica could remove.
 --
 -- locks   the expired rows, SKIP LOCKED, and this replica's row.
 -- index   replica_topics_pkey, replica_pkey. outbox.replica_topics is also scanned: about one row per replica and recent
@@ -13,7 +12,7 @@
 WITH same AS (
     SELECT s.replica, s.first_seen_at
       FROM outbox.replica_topics s
-     WHERE (s.fingerprint = %(fingerprint)s OR s.replica = %(name)s) AND s.topics = %(topics)s::jsonb
+     WHERE s.fingerprint = %(fingerprint)s AND s.topics = %(topics)s::jsonb
        AND (s.expires_at >= now() - interval '1 day' OR s.replica = %(name)s)
 ),
 expired AS (
@@ -37,10 +36,8 @@ published AS (
                expires_at = greatest(t.expires_at, excluded.expires_at),
                -- A publication can arrive after topics_withdraw.sql, when the replica has already left the fleet.
                stopped = t.stopped AND NOT EXISTS (SELECT FROM outbox.replica r WHERE r.name = t.replica)
-    RETURNING t.first_seen_at
 )
-SELECT (SELECT p.first_seen_at FROM published p) AS first_seen_at,
-       EXISTS (SELECT
+SELECT EXISTS (SELECT
                  FROM outbox.replica_topics t
                 CROSS JOIN LATERAL jsonb_each(t.kept) k
                 WHERE NOT (%(topics)s::jsonb -> k.key) @> k.value) AS has_kept_topics
