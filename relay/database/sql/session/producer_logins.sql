@@ -1,8 +1,8 @@
 -- SQL fragment: the logins that insert jobs, and whether each sets default_transaction_read_only to off for itself, and
 -- so can write despite read_only_default.sql. A role's value for this database takes precedence over its general value.
 --
--- These logins inherit outbox_producer, or in single-login mode, the outbox's owner. Superusers do not count, because
--- pg_has_role treats them as members of every role.
+-- These logins can connect to this database and inherit outbox_producer, or in single-login mode, the outbox's owner.
+-- Superusers do not count, because pg_has_role treats them as members of every role.
 --
 -- locks   none.
 -- index   pg_db_role_setting_databaseid_rol_index; pg_database_datname_index; pg_class_relname_nsp_index.
@@ -14,7 +14,7 @@
           ORDER BY s.setdatabase DESC
           LIMIT 1) IS TRUE AS overrides_read_only
    FROM pg_roles login
-  WHERE login.rolcanlogin AND NOT login.rolsuper
+  WHERE login.rolcanlogin AND NOT login.rolsuper AND has_database_privilege(login.oid, current_database(), 'CONNECT')
     AND pg_has_role(login.oid, coalesce((SELECT c.relowner
                                            FROM pg_class c
                                           WHERE c.relname = 'one_login' AND c.relnamespace = to_regnamespace('outbox')),

@@ -104,7 +104,10 @@ async def test_read_only_default_is_not_reported_while_a_producer_overrides_it(
     async with connected(dsn) as admin:
         name = admin.info.dbname
         await admin.execute("CREATE ROLE exempt_shop LOGIN IN ROLE outbox_producer")
+        await admin.execute("CREATE ROLE other_databases_shop LOGIN IN ROLE outbox_producer")
         try:
+            await admin.execute(f"REVOKE CONNECT ON DATABASE {name} FROM PUBLIC")
+            await admin.execute(f"GRANT CONNECT ON DATABASE {name} TO exempt_shop")
             await admin.execute(f"ALTER DATABASE {name} SET default_transaction_read_only = on")
             # Neither override lets a producer write: one is a superuser's, and the other is itself overridden.
             await admin.execute(f"ALTER ROLE CURRENT_USER IN DATABASE {name} SET default_transaction_read_only = off")
@@ -116,7 +119,7 @@ async def test_read_only_default_is_not_reported_while_a_producer_overrides_it(
             assert await read_only_lines(installation) == []
             await web.wait_for_scrape(shows(0))
         finally:
-            await admin.execute("DROP ROLE exempt_shop")
+            await admin.execute("DROP OWNED BY exempt_shop; DROP ROLE exempt_shop, other_databases_shop")
 
 
 async def test_check_reports_a_read_only_default_that_only_some_producers_override(installation, several):
