@@ -134,7 +134,8 @@ async def check_backlog_and_restart(program: Program, installation: Installation
             await connection.execute(BACKLOG, [1, BACKLOG_JOBS])
             await installation.start_two()
             await until(connection, "SELECT count(*) = 0 FROM outbox.job WHERE status <> 'done' AND attempts < 2")
-            assert await rows(connection, "SELECT DISTINCT detail FROM outbox.attempt") == []
+            errors = await rows(connection, "SELECT DISTINCT detail FROM outbox.attempt")
+            assert errors == [], errors
 
             await connection.execute(BACKLOG, [BACKLOG_JOBS + 1, 2 * BACKLOG_JOBS])
             async with connected(dsn) as shop:
