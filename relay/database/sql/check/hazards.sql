@@ -120,7 +120,10 @@ SELECT f.kind, f.on_table, f.name, false AS stops
          WHERE r.is_on
            AND (r.setrole = 0 AND (SELECT d.is_read_only FROM database_default d)
                 OR r.setrole IN (SELECT o.relowner FROM relay_table o WHERE o.name = 'one_login')
-                OR r.setrole IN (SELECT m.member FROM pg_auth_members m WHERE m.roleid = to_regrole('outbox_producer')))
+                OR r.setrole IN (SELECT m.member
+                                   FROM pg_auth_members m
+                                  WHERE m.roleid = to_regrole('outbox_producer')
+                                    AND has_database_privilege(m.member, current_database(), 'CONNECT')))
          UNION ALL
         SELECT 'read-only server', '', ''
           FROM database_default d

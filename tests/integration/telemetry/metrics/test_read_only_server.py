@@ -135,3 +135,32 @@ async def test_check_reports_a_read_only_default_that_only_some_producers_overri
         finally:
             await admin.execute("DROP ROLE exempt_batch, blocked_shop")
     assert "RESET default_transaction_read_only" in line
+
+
+async def test_check_reports_a_read_only_default_that_blocks_a_superuser_in_outbox_producer(installation, several):
+    [dsn] = several("north").values()
+    installation.configure({}, database={"dsn": dsn})
+    async with connected(dsn) as admin:
+        await admin.execute("CREATE ROLE exempt_job LOGIN IN ROLE outbox_producer")
+        await admin.execute("CREATE ROLE blocked_superuser LOGIN SUPERUSER IN ROLE outbox_producer")
+        try:
+            await admin.execute("ALTER ROLE exempt_job SET default_transaction_read_only = off")
+            await admin.execute(f"ALTER DATABASE {admin.info.dbname} SET default_transaction_read_only = on")
+            [line] = await read_only_lines(installation)
+        finally:
+            await admin.execute("DROP ROLE exempt_job, blocked_superuser")
+    assert "RESET default_transaction_read_only" in line
+
+
+async def test_check_ignores_a_read_only_producer_that_cannot_connect(installation, several):
+    [dsn] = several("north").values()
+    installation.configure({}, database={"dsn": dsn})
+    async with connected(dsn) as admin:
+        await admin.execute("CREATE ROLE fenced_shop LOGIN IN ROLE outbox_producer")
+        try:
+            await admin.execute("ALTER ROLE fenced_shop SET default_transaction_read_only = on")
+            assert len(await read_only_lines(installation)) == 1
+            await admin.execute(f"REVOKE CONNECT ON DATABASE {admin.info.dbname} FROM PUBLIC")
+            assert await read_only_lines(installation) == []
+        finally:
+            await admin.execute("DROP ROLE fenced_shop")
