@@ -9,7 +9,7 @@ through() { # POOLER ARGUMENT...
 
 # PgBouncer, with a LISTEN that bypasses it.
 through listen tests/guarantees tests/system/runtime \
-    tests/integration/{database,engine,discards,replay,databases,maintenance} --ignore tests/integration/engine/loops
+    tests/integration/{database,engine,discards,replay,multidb,maintenance} --ignore tests/integration/engine/loops
 # PgBouncer without LISTEN. The SQL statement tests do not use NOTIFY, so they are not repeated.
 through poll tests/guarantees tests/system/runtime
 through pgpool tests/guarantees/test_5_byte_for_byte.py tests/system/runtime/test_delivery.py tests/integration/engine/test_settle.py
