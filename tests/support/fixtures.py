@@ -14,7 +14,7 @@ class _BehindPooler(Installation):
     """An installation that skips multi-database tests, because the pooler serves only one database."""
 
     def configure(self, destinations: Mapping[str, Mapping[str, object]], **groups: Mapping[str, object]) -> None:
-        if "databases" in groups:
+        if "databases" in {**self.groups, **groups}:
             pytest.skip("several databases would bypass the pooler")
         super().configure(destinations, **groups)
 
