@@ -140,6 +140,14 @@ def test_every_nightly_stage_belongs_to_exactly_one_group() -> None:
     assert sorted(grouped) == sorted(set(defined)) == sorted(defined)
 
 
+@pytest.mark.parametrize("script", [".ci/nightly", "tools/pooled.sh"])
+def test_nightly_scripts_name_only_existing_test_paths(script: str) -> None:
+    patterns = re.findall(r"\btests/[\w/.{},]+", text(script))
+    paths = subprocess.check_output(["bash", "-c", " ".join(["echo", *patterns])], text=True).split()
+    assert paths
+    assert [path for path in paths if not (ROOT / path).exists()] == []
+
+
 @pytest.mark.parametrize(
     ("command", "result"),
     [
