@@ -3,13 +3,24 @@
 import asyncio
 
 import httpx
+import psycopg
 import pytest
 
 from tests.support.configuration import database_settings
+from tests.support.databases import run
 from tests.support.endpoints.installation import enable
+from tests.support.environment import POOLER
 from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 TOKEN = "the-token-of-the-operator"
+
+
+async def is_available(dsn):
+    try:
+        return await run(dsn, "SELECT true")
+    except psycopg.OperationalError:
+        return False
 
 
 @pytest.mark.parametrize("name", ["", pytest.param("north", marks=pytest.mark.long)], ids=["single", "several"])
@@ -32,4 +43,6 @@ async def test_first_api_and_portal_requests_after_a_restart_succeed(installatio
         urls = [f"{tenant}/endpoints", *(f"http://127.0.0.1:{port}{home}" for port in (embedded, standalone))]
         assert [(await client.get(url)).status_code for url in urls] == [200] * 3
         await asyncio.to_thread(postgres.restart)
+        if POOLER:  # after a failed login, PgBouncer rejects every client for server_login_retry seconds
+            await eventually(lambda: is_available(installation.dsn))
         assert [(await client.get(url)).status_code for url in urls] == [200] * 3
