@@ -85,14 +85,13 @@ async def test_with_notify_off_jobs_are_found_by_polling_alone(
     installation: Installation, connection: Connection, receiver: Receiver
 ) -> None:
     installation.configure({"shop": {"url": receiver.url()}}, replica={"notify": False}, retention=QUIET)
-    await installation.start()
+    await installation.start("polling")
     await until(connection, SILENT_FOR, 0.1)
     await connection.execute(INSERT, ("1",))
     await receiver.wait_for(1)
     assert await value(connection, "SELECT pg_sequence_last_value('outbox.idle')") == 0
-    listeners = (
-        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE '% listen'"
-    )
+    # A pooler's idle server connections keep the names of earlier tests' replicas, so only this replica's name counts.
+    listeners = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'relay polling-% listen'"
     assert await value(connection, listeners) == 0
     # PREPARE TRANSACTION fails in a transaction that has sent a NOTIFY, so it works only with `notify` off.
     await connection.execute("BEGIN")
