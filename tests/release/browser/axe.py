@@ -25,6 +25,7 @@ def load_axe() -> str:
 
 async def find_violations(page: Page, rules: str) -> list[Any]:
     """Returns a page's violations of WCAG 2.2 A and AA and of best practices, as (rule id, HTML elements) pairs."""
+    await page.wait_for_load_state()  # after a click, the stylesheets may still be loading
     await page.evaluate(rules)
     found = await page.evaluate("axe.run(document, {resultTypes: ['violations']})")
     return [(each["id"], [node["html"] for node in each["nodes"]]) for each in found["violations"]]

@@ -30,6 +30,7 @@ async def test_admin_pauses_a_destination_in_all_databases_on_accessible_pages(
 ) -> None:
     async def check(page: Page, heading: str) -> None:
         await page.get_by_role("heading", name=heading, exact=True).wait_for()
+        await page.wait_for_load_state()  # the heading can appear before the stylesheets load
         overhang = await page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
         assert (heading, await find_violations(page, rules), overhang) == (heading, [], 0)
 
