@@ -5,16 +5,16 @@ FROM python:3.13-slim-trixie@sha256:57b29a7c050c4e679e4bea572e14b3965cf4b5839de2
 FROM python AS build
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_QUIET=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
-COPY requirements.txt requirements-dev.txt ./
+COPY requirements requirements
 RUN python -m venv --without-pip /opt/relay \
- && pip --python /opt/relay install --no-compile --require-hashes --only-binary :all: -r requirements.txt \
+ && pip --python /opt/relay install --no-compile --require-hashes --only-binary :all: -r requirements/runtime.txt \
  # botocore describes every service of AWS, but calls only these to get credentials.
  && find /opt/relay/lib/python3*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
       ! -name sts ! -name sso ! -name sso-oidc ! -name signin -exec rm -r {} + \
  # These packages ship their own test suites.
  && rm -rf /opt/relay/lib/python3*/site-packages/jsonschema/tests /opt/relay/lib/python3*/site-packages/referencing/tests \
  # The build backend and its dependencies, with their hashes.
- && sed -n '/^\(hatch-fancy-pypi-readme\|hatchling\|packaging\|pathspec\|pluggy\|tomlkit\|trove-classifiers\)==/,/[^\\]$/p' requirements-dev.txt > backend.txt \
+ && sed -n '/^\(hatch-fancy-pypi-readme\|hatchling\|packaging\|pathspec\|pluggy\|tomlkit\|trove-classifiers\)==/,/[^\\]$/p' requirements/dev.txt > backend.txt \
  && pip install --require-hashes --only-binary :all: -r backend.txt
 COPY pyproject.toml README.md LICENSE ./
 COPY schema schema

@@ -48,22 +48,22 @@ TOO_OLD := $(filter True,$(shell $(BIN)/python -c 'import sys; print(sys.version
 $(UV):
 	@echo "preparing .venv (first run only, less than a minute)" >&2
 	@$(find_python); test -z "$(TOO_OLD)" -a -x $(BIN)/pip || "$$python" -m venv --clear .venv
-	@sed -n '/^uv==/,/[^\\]$$/p' requirements-demo.txt > .venv/uv.txt
+	@sed -n '/^uv==/,/[^\\]$$/p' requirements/demo.txt > .venv/uv.txt
 	@$(PIP) --only-binary :all: --require-hashes -r .venv/uv.txt || true
 
 # The package itself has no hash, so it is installed after the requirements, which include its build backend.
-$(DEMO): requirements-demo.txt pyproject.toml | $(UV)
-	@$(call install,--require-hashes -r requirements-demo.txt)
+$(DEMO): requirements/demo.txt pyproject.toml | $(UV)
+	@$(call install,--require-hashes -r requirements/demo.txt)
 	@$(call install,--no-deps --no-build-isolation -e .)
 	@touch $@
 
-$(READY): $(DEMO) requirements-dev.txt
+$(READY): $(DEMO) requirements/dev.txt
 	@echo "adding the development tools to .venv (first run only, about a minute)" >&2
-	@$(call install,--require-hashes -r requirements-dev.txt)
+	@$(call install,--require-hashes -r requirements/dev.txt)
 	@touch $@
 
-$(SITE): $(DEMO) requirements-site.txt
-	@$(call install,--require-hashes -r requirements-site.txt)
+$(SITE): $(DEMO) requirements/site.txt
+	@$(call install,--require-hashes -r requirements/site.txt)
 	@touch $@
 
 ### Common tasks
@@ -131,12 +131,6 @@ coverage: $(READY) ## list untested lines and branches in relay/ (OF='test test-
 	@$(BIN)/coverage combine --quiet $(if $(ADD),--append) '$(MEASURED)'/data.*
 	@$(BIN)/coverage report $$(find relay -name '*.py')
 
-# Former names. They have no description, so `make help` does not list them.
-stand: dev
-test-rest: test-slow
-upgrade: test-upgrade
-planted: test-mutation
-
 ### Benchmarks
 
 MEASURE = $(if $(QUICK),--length short) $(if $(JSON),--json) $(if $(ONLY),--only $(ONLY)) $(ARGS)
@@ -158,9 +152,9 @@ wheel: $(DEMO) ## build wheels and source archives of the relay, producer and re
 
 # These files must not contain the address of a package index.
 COMPILE := $(UV) pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate
-requirements: $(UV) ## regenerate the pinned requirements*.txt files (UPGRADE=1 upgrades to the latest versions)
-	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements-dev.txt
-	$(COMPILE) pyproject.toml --extra demo --group build -c requirements-dev.txt -o requirements-demo.txt
-	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra schemas --extra aws --extra google --extra azure -c requirements-dev.txt -o requirements.txt
-	$(COMPILE) --group pyproject.toml:site -c requirements-dev.txt -o requirements-site.txt
-	$(COMPILE) --group pyproject.toml:peers -c requirements-dev.txt -o benchmarks/peers/requirements.txt
+requirements: $(UV) ## regenerate the pinned files in requirements/ (UPGRADE=1 upgrades to the latest versions)
+	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements/dev.txt
+	$(COMPILE) pyproject.toml --extra demo --group build -c requirements/dev.txt -o requirements/demo.txt
+	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra schemas --extra aws --extra google --extra azure -c requirements/dev.txt -o requirements/runtime.txt
+	$(COMPILE) --group pyproject.toml:site -c requirements/dev.txt -o requirements/site.txt
+	$(COMPILE) --group pyproject.toml:peers -c requirements/dev.txt -o benchmarks/peers/requirements.txt

@@ -5,7 +5,7 @@
 # two customers' endpoints each receive that customer's orders. The dashboard is at http://127.0.0.1:8080/admin/; log in
 # with the RELAY_WEB_ADMIN_TOKEN value below.
 #
-# Run `docker compose --env-file deploy/monitoring.env up` to add tracing, Prometheus, Grafana (http://127.0.0.1:3000)
+# Run `docker compose --env-file examples/compose/monitoring.env up` to add tracing, Prometheus, Grafana (http://127.0.0.1:3000)
 # and Jaeger (http://127.0.0.1:16686). No login is required. `--profile monitoring` starts the same services, but does
 # not enable tracing.
 
@@ -113,10 +113,10 @@ services:
 
 configs:
   # These are files because Compose cannot copy inline text into a container with a read-only file system.
-  relay: {file: deploy/relay.yaml}
-  receiver: {file: deploy/receiver.py}
-  producer: {file: deploy/producer.py}
-  spans: {file: deploy/spans.py}
+  relay: {file: examples/compose/relay.yaml}
+  receiver: {file: examples/compose/receiver.py}
+  producer: {file: examples/compose/producer.py}
+  spans: {file: examples/compose/spans.py}
 
   prometheus:
     content: |

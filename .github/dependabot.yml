@@ -13,10 +13,10 @@ updates:
     directory: /
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
-  # One request for all, because every requirements*.txt must pin the same versions. `make requirements UPGRADE=1` does
+  # One request for all, because every requirements file must pin the same versions. `make requirements UPGRADE=1` does
   # the same by hand.
   - package-ecosystem: pip
-    directories: [/, /benchmarks/peers]
+    directories: [/, /requirements, /benchmarks/peers]
     schedule: {interval: weekly}
     cooldown: {default-days: 7}
     groups: {python: {patterns: ["*"]}}

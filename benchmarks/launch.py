@@ -11,7 +11,7 @@ from tests.support.repository import ROOT
 
 def benchmark_python(base: Path) -> str:
     """Returns the interpreter of a virtualenv that is based on `base`, and can run the relay and the benchmarks."""
-    python = virtualenv(base, "requirements-dev.txt")
+    python = virtualenv(base, "requirements/dev.txt")
     if not python.with_name("relay").exists():
         install(python, "--no-deps", "--no-build-isolation", "--editable", ROOT)
     return str(python)

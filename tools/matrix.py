@@ -39,7 +39,7 @@ def environment(name: str, python: Path) -> Path:
     home = ROOT / ".cache/matrix" / re.sub(r"[^0-9a-z.]+", "-", name.lower())
     subprocess.run([python, "-m", "venv", "--without-pip", home], check=True)
     interpreter = home / "bin/python"
-    install(interpreter, "--no-deps", "--require-hashes", "-r", ROOT / "requirements-dev.txt")
+    install(interpreter, "--no-deps", "--require-hashes", "-r", ROOT / "requirements/dev.txt")
     install(interpreter, "--no-deps", "--no-build-isolation", "-e", ROOT)
     return interpreter
 

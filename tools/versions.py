@@ -1,6 +1,6 @@
 """Runs tests with the oldest and the newest allowed versions of the dependencies.
 
-CI tests only the versions in requirements*.txt. Each run resolves the versions again, into .cache/versions.
+CI tests only the versions in requirements/. Each run resolves the versions again, into .cache/versions.
 """
 
 import argparse
@@ -79,7 +79,7 @@ def environment(which: str) -> Path:
     resolved = pins(everything)
     direct = [resolved[each] for each in sorted(declared() & resolved.keys())]
     # uv prefers the versions in its output file, so test tools stay pinned unless a dependency needs another version.
-    everything.write_text("\n".join((pins(ROOT / "requirements-dev.txt") | resolved).values()))
+    everything.write_text("\n".join((pins(ROOT / "requirements/dev.txt") | resolved).values()))
     if which == "lowest":
         fixed.write_text("\n".join(direct))
         uv(*resolve, "--group", "dev", "--constraint", fixed)

@@ -1,4 +1,4 @@
-# Publishes a tag such as v1.0.0. DEVELOPMENT.md has the steps before it, and the set-up that it needs.
+# Publishes a tag such as v1.0.0. docs/development.md has the steps before it, and the set-up that it needs.
 name: Release
 
 on:

@@ -34,31 +34,6 @@ plugins:
       separator: '[\s\-,:;!?=\[\]()"/{}]+|\.(?!\d)|&\w+;|\bjob_(?=[a-z]+_)|(?<=\bjobs)_|''s\b'
       fields:
         title: {boost: 12.0} # with the default of 1000, one common word in a heading outranks any match in the text
-  # Errors, alert rules and examples of earlier releases name these pages.
-  - redirects:
-      redirect_maps:
-        RECIPES.md: DEVELOPMENT.md
-        docs/admin.md: docs/operate/dashboard.md
-        docs/cli.md: docs/reference/cli.md
-        docs/configuration.md: docs/reference/configuration.md
-        docs/deploy/aws.md: docs/deploy/clouds.md#aws
-        docs/deploy/azure.md: docs/deploy/clouds.md#azure
-        docs/deploy/google-cloud.md: docs/deploy/clouds.md#google-cloud
-        docs/events.md: docs/operate/events.md
-        docs/kubernetes.md: docs/deploy/kubernetes.md
-        docs/metrics.md: docs/reference/metrics.md
-        docs/operate/databases.md: docs/deploy/several-databases.md
-        docs/operate/incidents.md: docs/operate/runbook.md
-        docs/operations.md: docs/operate/alerts.md
-        docs/producers/python.md: docs/produce/python.md
-        docs/questions.md: docs/concepts.md
-        docs/receive/connections.md: docs/reference/requests.md
-        docs/receivers.md: docs/receive/README.md
-        docs/receivers/python.md: docs/receive/python.md
-        docs/reference/early-tries.md: docs/reference/retries.md
-        docs/reference/measurements.md: docs/design/performance.md
-        docs/testing.md: docs/produce/testing.md
-        docs/tracing.md: docs/operate/tracing.md
 
 markdown_extensions:
   - admonition
@@ -193,10 +168,10 @@ nav:
           - docs/design/evidence.md
           - docs/design/faults.md
           - docs/reference/threat-model.md
-          - SECURITY.md
+          - .github/SECURITY.md
       - Design and contributing:
           - ARCHITECTURE.md
           - CONTRIBUTING.md
-          - DEVELOPMENT.md
+          - docs/development.md
           - tests/README.md
           - docs/design/

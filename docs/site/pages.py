@@ -8,7 +8,7 @@ from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.plugins import event_priority
-from mkdocs.structure.files import File, Files
+from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
 ROOT = Path(__file__).parents[2]
@@ -22,7 +22,7 @@ STOP_WORDS = ("a", "an", "and", "are", "as", "at", "be", "being", "by", "can", "
               "if", "in", "is", "it", "my", "no", "not", "of", "on", "or", "relay", "the", "to", "what",
               "with")  # fmt: skip
 # Contributor and design pages rank last, except for the pages that help readers evaluate the relay.
-INTERNALS = ("docs/design/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md", "DEVELOPMENT.md")
+INTERNALS = ("docs/design/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs/development.md")
 EVALUATION = ("docs/design/compare.md", "docs/design/performance.md")
 # Background material ranks below the guides.
 BACKGROUND = ("docs/deploy/older-releases.md", "CHANGELOG.md")
@@ -89,10 +89,12 @@ def _expand(entries: list[Any], listed: set[str]) -> list[Any]:
     return expanded
 
 
-@event_priority(100)  # the plugin `redirects` must see the pages
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     """Replaces the files of `docs_dir`, and keeps those of the theme."""
     of_theme = [file for file in files if file.src_dir != config.docs_dir]
     found = sorted({path.relative_to(ROOT).as_posix() for pattern in PATTERNS for path in ROOT.glob(pattern)})
     ours = [File(path, str(ROOT), config.site_dir, config.use_directory_urls) for path in (*found, *THEME_FILES)]
-    return Files([*of_theme, *ours])
+    # MkDocs and GitHub Pages both omit hidden directories, so this page is published at the top level.
+    security = File(".github/SECURITY.md", str(ROOT), config.site_dir, config.use_directory_urls)
+    security.dest_uri, security.inclusion = "SECURITY/index.html", InclusionLevel.INCLUDED
+    return Files([*of_theme, *ours, security])

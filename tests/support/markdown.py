@@ -7,7 +7,8 @@ from pathlib import Path
 from tests.support.git import git
 from tests.support.repository import ROOT
 
-PAGES = sorted(page for each in ("*.md", "docs/**/*.md", "schema/*.md", "tests/*.md") for page in ROOT.glob(each))
+_PATTERNS = ("*.md", "docs/**/*.md", "schema/*.md", "tests/*.md", ".github/SECURITY.md")
+PAGES = sorted(page for each in _PATTERNS for page in ROOT.glob(each))
 
 _SNIPPET = r"<!-- test: {} -->\n```\w+\n(.*?)^```$"
 _BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.DOTALL | re.MULTILINE)

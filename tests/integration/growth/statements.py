@@ -51,7 +51,7 @@ MEASURED = {name for name in JOB_STATEMENTS.values() if name in SQL}
 
 
 def find_unindexed_ranges() -> list[str]:
-    """Returns the files that query first attempts in a form that job_due cannot serve; see DEVELOPMENT.md."""
+    """Returns the files that query first attempts in a form that job_due cannot serve; see docs/development.md."""
     files = [*_PACKAGE.rglob("*.sql"), *ROOT.glob("schema/*.sql")]
     return [each.name for each in files if re.search(r"attempts > 0\) = false", _code(each.read_text()))]
 

@@ -66,7 +66,7 @@ def installed(
     installed = Installed(home / "environment", home / "folder")
     uv = f"{Path(sys.executable).parent}/uv"
     install = [uv, "pip", "install", "--quiet", "--compile-bytecode", "--python", str(installed.environment)]
-    subprocess.run([*install, "--require-hashes", "-r", str(ROOT / "requirements-demo.txt")], check=True)
+    subprocess.run([*install, "--require-hashes", "-r", str(ROOT / "requirements/demo.txt")], check=True)
     subprocess.run([*install, "--no-deps", "--no-index", str(built.wheel)], check=True)
     yield installed
     shutil.rmtree(home)

@@ -22,7 +22,7 @@ from relay.rules.requests.headers import build_headers
 from tests.stress.fuzz.common import NASTY_STRINGS, SECRET, Fuzz, count_outcome, texts
 from tests.support.repository import ROOT
 
-_EXAMPLE = (ROOT / "relay.example.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
+_EXAMPLE = (ROOT / "examples/relay.yaml").read_text().replace("{ file: /run", "{ env: H } # {")
 _SIGNING = "whsec_" + "QUJD" * 8
 _ENVIRONMENT = {
     "RELAY_DATABASE_DSN": f"postgresql://u:{SECRET}@h/d",

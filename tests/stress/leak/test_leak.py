@@ -50,7 +50,7 @@ async def test_peak_memory_and_descriptors_are_level_after_warm_up(
     rounds = int(os.environ.get("RELAY_TEST_LEAK_JOBS") or length(1_000_000, 5_000_000)) // ROUND_JOBS
     authority = CertificateAuthority(tmp_path / "ca")
     receivers = Receivers(authority, rounds * ROUND_JOBS, random.Random(seed))
-    python = virtualenv(image_python(), "requirements.txt")
+    python = virtualenv(image_python(), "requirements/runtime.txt")
     installation = Installation(sandbox, tmp_path, new_database, python=str(python))
     began_s = time.monotonic()
     async with receivers.serve(), connected(new_database) as connection, installation:

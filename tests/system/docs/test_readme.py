@@ -40,7 +40,7 @@ def test_readme_configuration_loads(tmp_path: Path) -> None:
 
 def test_relay_example_yaml_loads() -> None:
     environ = {"RELAY_DATABASE_DSN": "postgresql://localhost/app", "BILLING_WEBHOOK_SECRET": SECRET}
-    assert load(ROOT / "relay.example.yaml", environ).destinations.keys() == {"billing", "search"}
+    assert load(ROOT / "examples/relay.yaml", environ).destinations.keys() == {"billing", "search"}
 
 
 async def test_readme_insert_produces_the_request_shown_in_the_receiver_guide(

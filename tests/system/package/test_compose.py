@@ -24,7 +24,7 @@ Service = dict[str, Any]
 
 # The image's entrypoint, for services that do not set their own.
 ENTRYPOINT = ["relay"]
-MONITORING = ("--env-file", f"{ROOT}/deploy/monitoring.env")
+MONITORING = ("--env-file", f"{ROOT}/examples/compose/monitoring.env")
 
 
 def compose(*arguments: str) -> str:

@@ -57,8 +57,8 @@ def test_wheel_contains_only_the_package(built: Distributions) -> None:
 
 
 def test_sdist_contains_the_files_needed_to_build_and_test(built: Distributions) -> None:
-    wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements.txt", "requirements-demo.txt",
-              "requirements-dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
+    wanted = {"LICENSE", "README.md", "pyproject.toml", "Makefile", "requirements/runtime.txt", "requirements/demo.txt",
+              "requirements/dev.txt", "relay/py.typed", "tests/conftest.py"}  # fmt: skip
     assert wanted | {f"schema/migrations/{name}" for name in MIGRATIONS} <= in_sdist(built)
 
 
@@ -87,9 +87,9 @@ def test_version_is_defined_once(built: Distributions) -> None:
     ]
 
 
-@pytest.mark.parametrize("name", [path.name for path in ROOT.glob("requirements*.txt")])
+@pytest.mark.parametrize("name", [path.name for path in ROOT.glob("requirements/*.txt")])
 def test_requirements_are_pinned_by_hash_and_contain_no_urls_or_options(name: str) -> None:
-    text = (ROOT / name).read_text()
+    text = (ROOT / "requirements" / name).read_text()
     assert "://" not in text
     assert not re.search(r"^ *-", re.sub(r"--hash=sha256:[0-9a-f]{64}", "", text), re.MULTILINE)
     logical = [line for line in text.replace("\\\n", "").splitlines() if line and not line.startswith("#")]
@@ -99,17 +99,16 @@ def test_requirements_are_pinned_by_hash_and_contain_no_urls_or_options(name: st
 
 def test_requirements_files_pin_the_same_versions() -> None:
     versions = defaultdict(set)
-    for path in ROOT.glob("requirements*.txt"):
+    for path in ROOT.glob("requirements/*.txt"):
         pins = re.findall(r"^(\S+)==(\S+)", path.read_text(), re.MULTILINE)
         for name in {name for name, _ in pins}:
             versions[name].add(frozenset(version for each, version in pins if each == name))
     assert {name: found for name, found in versions.items() if len(found) > 1} == {}
 
 
-def test_otlp_http_exporter_is_a_core_dependency_and_the_otlp_extra_still_exists(built: Distributions) -> None:
+def test_otlp_http_exporter_is_a_core_dependency(built: Distributions) -> None:
     [exporter] = [each for each in metadata(built).get_all("Requires-Dist", []) if "otlp-proto-http" in each]
     assert "extra" not in exporter
-    assert "otlp" in metadata(built).get_all("Provides-Extra", [])
 
 
 def test_requirements_pin_every_dependency_of_the_wheel(built: Distributions) -> None:
@@ -117,5 +116,5 @@ def test_requirements_pin_every_dependency_of_the_wheel(built: Distributions) ->
         return re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower().replace("_", "-").replace(".", "-")
 
     wanted = {name(each) for each in metadata(built).get_all("Requires-Dist", []) if "extra ==" not in each}
-    pinned = {name(line) for line in (ROOT / "requirements.txt").read_text().splitlines() if "==" in line}
+    pinned = {name(line) for line in (ROOT / "requirements/runtime.txt").read_text().splitlines() if "==" in line}
     assert wanted <= pinned

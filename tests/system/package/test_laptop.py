@@ -54,8 +54,8 @@ def test_clone_with_autocrlf_has_the_same_bytes(tmp_path):
 @pytest.mark.parametrize("programs", [["pip"], ["pip", "uv"]], ids=["after-the-readme", "after-make"])
 @pytest.mark.parametrize(("python", "is_kept"), [(OLD_PYTHON, False), (NEW_PYTHON, True)], ids=["old", "new"])
 def test_make_replaces_a_venv_only_if_its_python_is_too_old(tmp_path, programs, python, is_kept):
-    for name in ("Makefile", "requirements-demo.txt"):
-        shutil.copy(ROOT / name, tmp_path)
+    shutil.copy(ROOT / "Makefile", tmp_path)
+    shutil.copytree(ROOT / "requirements", tmp_path / "requirements")
     script(tmp_path / ".venv/bin/python", python)
     for name in programs:
         script(tmp_path / ".venv/bin" / name, "")
@@ -72,7 +72,8 @@ def test_make_installs_a_dependency_with_an_extra_with_pip_if_uv_fails(tmp_path)
         pinned_wheel(tmp_path, "outer", "Requires-Dist: inner[extra]"),
         pinned_wheel(tmp_path, "inner", "Provides-Extra: extra"),
     ]
-    (tmp_path / "requirements-dev.txt").write_text("\n".join(["--no-index", "--find-links .", *pins]))
+    (tmp_path / "requirements").mkdir()
+    (tmp_path / "requirements/dev.txt").write_text("\n".join(["--no-index", f"--find-links {tmp_path}", *pins]))
     shutil.copy(ROOT / "Makefile", tmp_path)
     script(tmp_path / ".venv/bin/uv", "exit 1")
     pip = f"PIP={sys.executable} -m pip install --quiet --disable-pip-version-check --target installed"

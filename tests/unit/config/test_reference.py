@@ -23,7 +23,7 @@ def test_the_reference_does_not_depend_on_the_machine(tmp_path: Path) -> None:
 
 def test_the_example_configuration_is_valid(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("x\n")
-    example = (ROOT / "relay.example.yaml").read_text(encoding="utf-8")
+    example = (ROOT / "examples/relay.yaml").read_text(encoding="utf-8")
     file = tmp_path / "relay.yaml"
     file.write_text(example.replace("/run/secrets/search-token", str(tmp_path / "token")))
     secret = "whsec_" + "QUJD" * 8

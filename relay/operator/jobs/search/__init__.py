@@ -16,5 +16,5 @@ Read the modules in this order:
 | listing  | pages and counts of jobs; `keys` searches by idempotency key         |
 
 Each `sql/scan_*.sql` statement reads one batch from one index. They all include the same columns, filter and result
-from `sql/shared`. To add a filter, see "Add a job filter" in DEVELOPMENT.md.
+from `sql/shared`. To add a filter, see "Add a job filter" in docs/development.md.
 """

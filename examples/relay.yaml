@@ -1,5 +1,5 @@
 # Example configuration. See docs/reference/configuration.md for all settings.
-# Validate it with: relay --config relay.example.yaml check
+# Validate it with: relay --config examples/relay.yaml check
 # Set the database connection in the environment: RELAY_DATABASE_DSN=postgresql://relay@localhost/app
 
 defaults:
