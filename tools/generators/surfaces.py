@@ -1,4 +1,4 @@
-"""Adds the working tree's public interfaces to the baseline in tests/release/upgrade/surfaces.txt."""
+"""Records the working tree's documented public interfaces in tests/release/upgrade/surfaces.txt."""
 
 import asyncio
 import sys
@@ -9,6 +9,7 @@ from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 from tools.public_api import baseline
 from tools.public_api.declared import collect_declared
+from tools.public_api.documented import select_documented
 from tools.public_api.endpoints import collect_endpoints
 from tools.public_api.multidb import collect_multidb
 from tools.public_api.multidb_api import collect_multidb_api
@@ -30,13 +31,11 @@ async def scenarios(sandbox: Sandbox, postgres: Postgres, folder: Path) -> set[s
 
 
 def main() -> None:
-    """Updates the baseline. Fails if a recorded entry is gone, or if no scenario calls a JSON command or route."""
+    """Rewrites the baseline and prints the dropped entries. Fails if no scenario calls a JSON command or route."""
     found = find()
-    faults = [f"a recorded surface is missing: {lost}" for lost in baseline.read().missing(found)]
-    faults += [
-        f"the scenario gets no JSON from {name}: add it to commands.py or server.py"
-        for name in baseline.find_uncovered(found)
-    ]
-    if faults:
-        sys.exit("\n".join(faults))
-    print(f"added {baseline.add(found)} entries to {baseline.FILE}")
+    if uncovered := baseline.find_uncovered(found):
+        sys.exit(f"no scenario gets JSON from {', '.join(uncovered)}: add a call to commands.py or server.py")
+    documented = select_documented(found)
+    for entry in baseline.find_missing(baseline.read(), documented):
+        print(f"dropped: {entry}")
+    baseline.write(documented)

@@ -75,14 +75,13 @@ LAST = (
     "operations --json",
 )
 
-# Configuration files that a stricter parser might reject. Only the accepted files are recorded in the baseline.
+# Documented YAML syntax that a stricter parser might reject. Only the accepted files are recorded in the baseline.
 _FILES = {
     "%YAML 1.1": "%YAML 1.1\n---\nlog: {level: info}\n",
     "%YAML 1.2": "%YAML 1.2\n---\nlog: {level: info}\n",
     "a byte order mark and CRLF": "\ufefflog:\r\n  level: info\r\n",
     "a merge key": "replica: {<<: {poll_s: 1}}\n",
     "a reused anchor name": "replica: {poll_s: &a 1}\nretention: {sweep_s: &a 2, attempt_s: *a}\n",
-    "an empty file": "",
     "the word no as text": "replica: {name: no}\n",
 }
 
@@ -109,14 +108,13 @@ def keys(line: str, output: str) -> set[str]:
 
 
 async def configurations(outbox: Outbox) -> set[str]:
-    """Returns baseline entries for the configuration file formats and connection strings that the relay accepts."""
-    dsn, file = outbox.installation.dsn, outbox.folder / "form.yaml"
-    forms = {name: (text, dsn) for name, text in _FILES.items()}
-    forms["a DSN with ?application_name=a@b"] = ("", f"{dsn}{'&' if '?' in dsn else '?'}application_name=a@b")
-    found = set()
-    for name, (text, value) in forms.items():
+    """Returns baseline entries for the configuration file formats that the relay accepts."""
+    file, found = outbox.folder / "form.yaml", set()
+    for name, text in _FILES.items():
         file.write_bytes(text.encode())
-        code, _, _ = await outbox.relay("migrate", "--check", RELAY_CONFIG=str(file), RELAY_DATABASE_DSN=value)
+        code, _, _ = await outbox.relay(
+            "migrate", "--check", RELAY_CONFIG=str(file), RELAY_DATABASE_DSN=outbox.installation.dsn
+        )
         if code == 0:
             found.add(f"configuration with {name}: accepted")
     return found

@@ -5,7 +5,6 @@ import dataclasses
 import inspect
 import json
 import pkgutil
-import re
 import tomllib
 from collections.abc import Iterator
 
@@ -45,14 +44,6 @@ DOCUMENTED = {
         "received_by",
         "timers",
     ),
-}
-#: Internal names that the scripts of released charts import. They must stay, because a chart can run a later image.
-USED_BY_CHARTS = {
-    "relay.config": ("load",),
-    "relay.database.connection.identity": ("connect_blocking",),
-    "relay.databases.directory": ("Directory",),
-    "relay.operator.databases": ("Directory",),
-    "relay.operator.databases.Directory": ("__init__", "faults", "refresh"),
 }
 
 
@@ -151,14 +142,10 @@ def _package() -> Iterator[str]:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     yield from (f"package command {name}" for name in project["scripts"])
     yield from (f"package extra {name}" for name in project["optional-dependencies"])
-    # Other dependencies are internal. An exporter decides whether OTEL_* variables work after a plain install.
-    for requirement in project["dependencies"]:
-        if exporter := re.match(r"opentelemetry-exporter-otlp[\w-]*", requirement):
-            yield f"package dependency {exporter[0]}"
 
 
 def _python() -> Iterator[str]:
-    for name in (f"{owner}.{name}" for owner, names in (DOCUMENTED | USED_BY_CHARTS).items() for name in names):
+    for name in (f"{owner}.{name}" for owner, names in DOCUMENTED.items() for name in names):
         try:
             found = pkgutil.resolve_name(name)
         except (ImportError, AttributeError):

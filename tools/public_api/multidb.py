@@ -1,6 +1,5 @@
 """Records the public interface with multiple databases: command output, request headers and log fields."""
 
-import contextlib
 from pathlib import Path
 
 import httpx
@@ -45,8 +44,7 @@ async def collect_multidb(sandbox: Sandbox, postgres: Postgres, folder: Path) ->
             await replica.stop()
             found |= await _run(installation, _AFTER)
             async with await psycopg.AsyncConnection.connect(dsns["north"], autocommit=True) as connection:
-                with contextlib.suppress(psycopg.errors.UndefinedTable):  # a release before 1.2.0
-                    await connection.execute(_VISIT)
+                await connection.execute(_VISIT)
             found |= await _run(installation, ("status --json",))
         finally:
             await installation.close()

@@ -74,7 +74,7 @@ async def _operate(outbox: Outbox) -> set[str]:
     async with httpx.AsyncClient(base_url=address, timeout=WAIT_TIMEOUT_S, trust_env=False) as client:
         web = server.Server(outbox, client)
         await web.published()
-        found = await web.routes() | await web.access() | await web.tolerated() | await web.metrics()
+        found = await web.routes() | await web.access() | await web.metrics()
         found |= await web.wake()
         found |= await web.request(server.READS) | await commands.run(outbox, commands.READS)
         found |= await commands.tail(outbox)

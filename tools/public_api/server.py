@@ -85,7 +85,7 @@ class Server:
         """Returns baseline entries for the statuses of requests without a token or with only the viewer token."""
         paths = ("/startupz", "/readyz", "/livez", "/metrics", "/admin/login", f"{API}/v1/status")
         found = {f"http GET {path} without a token: {(await self._client.get(path)).status_code}" for path in paths}
-        for line in ("GET /v1/status", "POST /v1/dead/discard"):
+        for line in ("GET /v1/status", "GET /v1/status?_=1", "POST /v1/dead/discard"):
             found.add(f"http {line} with the viewer token: {(await self._send(line, 'viewer')).status_code}")
         return found
 
@@ -96,16 +96,6 @@ class Server:
             headers = {"Authorization": f"Bearer {TOKENS.get(name, WAKE_TOKEN)}"}
             response = await self._client.post(path, headers=headers)
             found.add(f"http POST {path} with the {name} token: {response.status_code}")
-        return found
-
-    async def tolerated(self) -> set[str]:
-        """Returns baseline entries for unusual requests that the API accepts. Rejected requests are not recorded."""
-        found = set()
-        if (await self._send("GET /v1/status?_=1")).is_success:
-            found.add("http GET /v1/status?_=1: 200")
-        jobs = (await self._send("GET /v1/jobs?key=<dead>")).json().get("jobs", [])
-        if self._jobs["dead"] in [job["id"] for job in jobs]:
-            found.add("http GET /v1/jobs?key=<dead>: finds the job by its id")
         return found
 
     async def routes(self) -> set[str]:

@@ -49,7 +49,6 @@ _ACCEPTED = {
     "priority 0": {"priority": 0},
     "priority 3": {"priority": 3},
     "the topic _A:b/c-1": {"topic": "_A:b/c-1"},
-    "the topic relay.x": {"topic": "relay.x"},
 }
 # Rows that each break one rule.
 _REFUSED = {

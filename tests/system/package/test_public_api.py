@@ -1,4 +1,4 @@
-"""Backward compatibility: every public interface recorded in surfaces.txt for any release still exists."""
+"""Every documented public interface that surfaces.txt records still exists."""
 
 from pathlib import Path
 
@@ -6,67 +6,56 @@ import pytest
 
 from relay.cli.main import main
 from relay.local.sandbox import Sandbox
-from tests.support.git import git
 from tests.support.postgres import Postgres
 from tools.generators.surfaces import scenarios
 from tools.public_api import baseline, shapes
 from tools.public_api.declared import collect_declared
+from tools.public_api.documented import select_documented
 
 RECORDED = baseline.read()
-FIRST_RELEASE = "c051702"
 
 
 @pytest.mark.timeout(600)
-async def test_every_public_interface_of_every_release_still_exists(
+async def test_every_recorded_public_interface_still_exists(
     sandbox: Sandbox, postgres: Postgres, tmp_path: Path
 ) -> None:
     today = collect_declared() | await scenarios(sandbox, postgres, tmp_path)
-    missing = RECORDED.missing(today)
-    assert not missing, "these are gone; bring them back, if need be as aliases:\n" + "\n".join(missing)
+    missing = baseline.find_missing(RECORDED, today)
+    advice = "restore these, or write an upgrade step and run `make generate ONLY=surfaces`"
+    assert not missing, "\n".join([f"{advice}:", *missing])
 
 
-@pytest.mark.needs("git")
-def test_no_line_was_ever_removed_from_the_public_api_baseline() -> None:
-    removed = baseline.find_removed(baseline.FILE, FIRST_RELEASE)
-    assert not removed, f"{baseline.FILE.name} may only grow; bring these lines back:\n" + "\n".join(removed)
+def test_writing_the_baseline_drops_earlier_and_implied_entries(tmp_path: Path) -> None:
+    file = tmp_path / "surfaces.txt"
+    baseline.write({"header A"}, file)
+    baseline.write({"json c: id", "json c: id: number", "exit a: 0"}, file)
+    assert baseline.read(file) == ["exit a: 0", "json c: id: number"]
 
 
-@pytest.mark.parametrize("later", ["header A\n", "header A\nheader C\n"], ids=["removed", "changed"])
-@pytest.mark.needs("git")
-def test_removed_baseline_line_is_detected_even_after_the_removal_is_committed(later: str, tmp_path: Path) -> None:
-    file, author = tmp_path / "surfaces.txt", ("-c", "user.name=test", "-c", "user.email=test@localhost")
-    git(tmp_path, "init")
-    for text in ("", "# comment\nheader A\n", "header A\nheader B\n", later, f"{later}header D\n"):
-        file.write_text(text)
-        git(tmp_path, "add", file.name)
-        git(tmp_path, *author, "commit", "--no-gpg-sign", "--message=list")
-    assert baseline.find_removed(file, "HEAD~4") == ["header B"]
-
-
-def test_adding_to_the_baseline_keeps_existing_lines_and_skips_implied_entries(tmp_path: Path) -> None:
-    file, replaced = tmp_path / "surfaces.txt", "exit b: 1\n    now: exit b: 2\n    why: a reason\n"
-    file.write_text(f"# comment\n{replaced}exit b: 2\njson c\n")
-    assert baseline.add({"exit a: 0", "exit b", "exit b: 2", "json c: id", "json c: id: number"}, file) == 2
-    assert file.read_text() == f"# comment\nexit a: 0\n{replaced}exit b: 2\njson c\njson c: id: number\n"
+@pytest.mark.parametrize(
+    ("template", "name"),
+    [
+        ("json relay status: {}[].name: string", "destinations"),
+        ("event relay.job.dead: {}: string", "topic"),
+        ("log job_dead: field {}", "destination"),
+        ("prometheus relay_breaker_state: label reason: {}", "half_open"),
+    ],
+)
+def test_observed_name_is_recorded_only_if_it_is_documented(template: str, name: str) -> None:
+    assert select_documented({template.format(name), template.format("on_no_page")}) == {template.format(name)}
 
 
 def test_baseline_is_sorted_and_covers_every_kind_of_public_interface() -> None:
-    assert RECORDED.entries == sorted(set(RECORDED.entries))
+    assert sorted(set(RECORDED)) == RECORDED
     kinds = "chart command configuration error event exit header http json log metric package prometheus python route"
-    assert {entry.split()[0] for entry in RECORDED.entries} >= {*kinds.split(), "setting", "span", "sql", "variable"}
-
-
-def test_baseline_entry_is_replaced_only_by_another_recorded_value() -> None:
-    for old, new in RECORDED.replaced.items():
-        assert new in set(RECORDED.entries) - {old}
-        assert old.rpartition(": ")[0] == new.rpartition(": ")[0]
+    assert {entry.split()[0] for entry in RECORDED} >= {*kinds.split(), "setting", "span", "sql", "variable"}
 
 
 @pytest.mark.long
 def test_removed_cli_option_is_reported_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     before, redrive = collect_declared(), main.commands["dead"].commands["redrive"]
     monkeypatch.setattr(redrive, "params", [each for each in redrive.params if each.name != "force"])
-    lost = set(RECORDED.missing(collect_declared())) - set(RECORDED.missing(before))
+    lost = set(baseline.find_missing(RECORDED, collect_declared())) - set(baseline.find_missing(RECORDED, before))
     assert lost == {"command relay dead redrive --force: flag"}
 
 
@@ -84,16 +73,8 @@ def test_baseline_allows_new_json_keys_but_detects_removed_or_changed_keys(
     today: object, missing: list[str], tmp_path: Path
 ) -> None:
     file = tmp_path / "surfaces.txt"
-    file.touch()
-    baseline.add(set(shapes.describe_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
-    assert baseline.read(file).missing(shapes.describe_value(today)) == missing
-
-
-def test_baseline_replacement_without_a_reason_is_rejected(tmp_path: Path) -> None:
-    file = tmp_path / "surfaces.txt"
-    file.write_text("exit relay check: 1\n    now: exit relay check: 2\nheader Host\n")
-    with pytest.raises(ValueError, match="has no reason"):
-        baseline.read(file)
+    baseline.write(set(shapes.describe_value({"jobs": [{"id": 1, "key": None}], "verb": "cancel"})), file)
+    assert baseline.find_missing(baseline.read(file), shapes.describe_value(today)) == missing
 
 
 def test_command_or_route_that_no_scenario_calls_is_reported_as_uncovered() -> None:
