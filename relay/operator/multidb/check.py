@@ -121,7 +121,7 @@ class CrossDatabaseCheck:
         message = (
             f"{' and '.join(sorted([other, database]))} both have a job for {destination} with the idempotency key "
             f"{key}, so the receiver may drop one as a duplicate: add {DATABASE_FIELD} to "
-            f"destinations.{destination}.key_suffix; see docs/deploy/merging-relays.md#keep-the-keys"
+            f"destinations.{destination}.key_suffix; see docs/deploy/merging-relays.md#preserve-idempotency-keys"
         )
         self._collisions.setdefault(destination, CheckResult("keys", "warning", message))
 
