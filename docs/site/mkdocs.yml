@@ -161,7 +161,6 @@ nav:
       - Releases:
           - CHANGELOG.md
           - docs/stability.md
-          - docs/deploy/older-releases.md
       - Performance and security:
           - docs/design/performance.md
           - docs/design/compare.md

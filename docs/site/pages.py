@@ -25,7 +25,7 @@ STOP_WORDS = ("a", "an", "and", "are", "as", "at", "be", "being", "by", "can", "
 INTERNALS = ("docs/design/", "tests/", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs/development.md")
 EVALUATION = ("docs/design/compare.md", "docs/design/performance.md")
 # Background material ranks below the guides.
-BACKGROUND = ("docs/deploy/older-releases.md", "CHANGELOG.md")
+BACKGROUND = ("CHANGELOG.md",)
 # The language and framework examples have nearly identical titles, and would fill the results for "send" or "webhook".
 EXAMPLES = ("asyncpg", "django", "express", "fastapi", "flask", "go", "java", "node", "php", "psql", "psycopg", "rails",
             "ruby", "spring", "sqlalchemy")  # fmt: skip

@@ -8,7 +8,6 @@ from psycopg.conninfo import make_conninfo
 from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.support.databases import run
 from tests.support.heartbeats import keep_replicas_alive
-from tests.support.markdown import snippet
 
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(repeat('x', 5000)))"
 COMPRESSED = "SELECT pg_column_compression(payload) IS NOT NULL FROM outbox.job ORDER BY id"
@@ -60,13 +59,6 @@ async def test_enable_and_disable_leave_toast_tuple_target_as_it_was(relay: Rela
     for action in ("enable", "disable"):
         assert (await relay("compression", action, RELAY_DATABASE_DSN=dsn)).code == 0
     assert await run(dsn, TUPLE_TARGET) == target
-
-
-async def test_documented_query_counts_the_compressed_jobs(relay: Relay, dsn):
-    await run(dsn, INSERT)
-    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
-    await run(dsn, INSERT)
-    assert await run(dsn, snippet("docs/deploy/upgrading.md", "compressed")) == [(1,)]
 
 
 async def test_enable_is_rejected_while_an_older_replica_runs(relay: Relay, dsn):

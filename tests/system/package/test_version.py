@@ -12,11 +12,10 @@ def test_changelog_begins_with_this_version_and_its_schema() -> None:
     assert newest.groups() == (__version__, str(len(load_migrations()))), "a migration needs a new minor version"
 
 
-def test_upgrade_docs_have_a_row_for_every_schema_version() -> None:
-    page = text("docs/deploy/upgrading.md") + text("docs/deploy/older-releases.md")
-    rows = re.findall(r"^\| (?:(\d+|up) to )?(\d+) \|", page, re.M)
-    covered = [n for first, last in rows for n in range(1 if first == "up" else int(first or last), int(last) + 1)]
-    assert sorted(covered) == list(range(1, len(load_migrations()) + 1))
+def test_upgrade_page_promises_no_rolling_upgrade_from_before_the_previous_minor_release() -> None:
+    promised = re.search(r"from the previous minor release, ([\d.]+),", text("docs/deploy/upgrading.md"))
+    minor_releases = re.findall(r"^## (\d+\.\d+\.0) ", text("CHANGELOG.md"), re.M)
+    assert promised[1] in minor_releases[:2]
 
 
 def test_kubernetes_guide_uses_the_current_version() -> None:
