@@ -2,12 +2,10 @@
 
 import re
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 from relay.text.durations import parse_duration_s
-
-_UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 
 # PostgreSQL stores years that Python cannot represent. These two values replace any time that is before or after
 # Python's range.
@@ -16,10 +14,8 @@ EARLIEST, LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo
 _MAX_AGE = timedelta(days=36_500)
 _MAX_DURATION = timedelta(days=9_999)
 
-
-# An ISO 8601 date or week with an optional zone but no time. It needs special handling because `fromisoformat` would
-# parse the zone "+02:00" as a time of day.
-_DATE = re.compile(r"(?P<date>\d{4}-?\d\d-?\d\d|\d{4}-?W\d\d-?\d|(?P<week>\d{4}-?W\d\d))(?P<zone>Z|[+-]\d\d(:?\d\d)?)?")
+# An ISO 8601 date with an optional zone but no time. `fromisoformat` would parse the zone "+02:00" as a time of day.
+_DATE = re.compile(r"(?P<date>\d{4}-?\d\d-?\d\d)(?P<zone>Z|[+-]\d\d(:?\d\d)?)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +40,10 @@ def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
     A date without a time means the start of that day, or the end of that day if `end` is true. Raises ValueError with a
     message for the operator.
     """
-    if match := re.fullmatch(r"(\d{1,6})([smhd])", text):
-        age = timedelta(**{_UNITS[match[2]]: int(match[1])})
-        if age > _MAX_AGE:
+    if (age_s := parse_duration_s(text)) is not None:
+        if age_s > _MAX_AGE.total_seconds():
             raise ValueError(f"{text!r} is more than {_MAX_AGE.days} days ago")
-        return age
+        return timedelta(seconds=age_s)
     try:
         time = datetime.fromisoformat(_with_time_of_day(text, end=end))
     except ValueError:
@@ -61,12 +56,11 @@ def parse_time(text: str, *, end: bool = False) -> datetime | timedelta:
 
 def _with_time_of_day(text: str, *, end: bool) -> str:
     """Extends a bare date to its first or last microsecond (PostgreSQL's resolution). Other text is unchanged."""
+    if "W" in text:  # `fromisoformat` reads a week as its first instant, which is wrong for the end of a range
+        raise ValueError("ISO weeks are not supported")
     if not (match := _DATE.fullmatch(text)):
         return text
-    day = date.fromisoformat(match["date"])
-    if end and match["week"]:
-        day = date.fromordinal(day.toordinal() + 6)
-    return f"{day}T{'23:59:59.999999' if end else '00:00'}{match['zone'] or ''}"
+    return f"{match['date']}T{'23:59:59.999999' if end else '00:00'}{match['zone'] or ''}"
 
 
 def parse_duration(text: str) -> float:

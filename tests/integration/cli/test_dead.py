@@ -126,9 +126,9 @@ async def test_dead_list_accepts_an_unregistered_destination_only_if_it_has_dead
 
 
 async def test_invalid_since_value_is_a_usage_error(relay: Relay) -> None:
-    result = await relay("dead", "list", "--since", "2w")
+    result = await relay("dead", "list", "--since", "2y")
     assert result.code == 2
-    assert "'2w' is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d" in result.err
+    assert "'2y' is neither a time such as 2026-01-31T08:00Z nor an age such as 30m, 2h, 7d" in result.err
 
 
 async def test_dead_show_command_prints_the_dead_letter_and_the_number_of_blocked_jobs(

@@ -13,6 +13,7 @@ from relay.text.times import EARLIEST, LATEST, TimeRange, format_duration, parse
         ("45s", timedelta(seconds=45)),
         ("30m", timedelta(minutes=30)),
         ("2h", timedelta(hours=2)),
+        ("1h30m", timedelta(minutes=90)),
         ("7d", timedelta(days=7)),
         ("2026-01-31", datetime(2026, 1, 31, tzinfo=UTC)),
         ("2026-01-31T08:00Z", datetime(2026, 1, 31, 8, tzinfo=UTC)),
@@ -24,20 +25,18 @@ def test_parse_time_accepts_iso_8601_or_an_age(text: str, meant: datetime | time
 
 
 @pytest.mark.parametrize(
-    ("text", "first", "days"),
+    ("text", "first"),
     [
-        ("2026-01-31", "2026-01-31T00:00Z", 1),
-        ("20260131", "2026-01-31T00:00Z", 1),
-        ("2026-01-31Z", "2026-01-31T00:00Z", 1),
-        ("2026-01-31+02:00", "2026-01-30T22:00Z", 1),
-        ("2026-01-31-0500", "2026-01-31T05:00Z", 1),
-        ("2026-W05-6", "2026-01-31T00:00Z", 1),
-        ("2026-W05", "2026-01-26T00:00Z", 7),
+        ("2026-01-31", "2026-01-31T00:00Z"),
+        ("20260131", "2026-01-31T00:00Z"),
+        ("2026-01-31Z", "2026-01-31T00:00Z"),
+        ("2026-01-31+02:00", "2026-01-30T22:00Z"),
+        ("2026-01-31-0500", "2026-01-31T05:00Z"),
     ],
 )
-def test_date_without_a_time_covers_the_whole_day_or_week(text: str, first: str, days: int) -> None:
+def test_date_without_a_time_covers_the_whole_day(text: str, first: str) -> None:
     assert parse_time(text) == datetime.fromisoformat(first)
-    assert parse_time(text, end=True) == datetime.fromisoformat(first) + timedelta(days, microseconds=-1)
+    assert parse_time(text, end=True) == datetime.fromisoformat(first) + timedelta(days=1, microseconds=-1)
 
 
 @pytest.mark.parametrize("text", ["2026-01-31T00:00", "2026-01-31 00:00:00Z", "2h"])
@@ -57,7 +56,7 @@ def test_time_range_text_describes_open_closed_and_empty_ranges() -> None:
     assert TimeRange(second, first).text.endswith("which is empty: it ends before it begins")
 
 
-@pytest.mark.parametrize("text", ["", "soon", "-2h", "2 h", "2w", "1e3s", "2026-13-01", "999999d", "9999999s"])
+@pytest.mark.parametrize("text", ["", "soon", "-2h", "2", "1e3s", "2026-13-01", "2026-W05", "999999d", "9" * 12 + "w"])
 def test_invalid_time_is_rejected_with_a_message(text: str) -> None:
     with pytest.raises(ValueError, match=r"neither a time|days ago"):
         parse_time(text)
