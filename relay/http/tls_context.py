@@ -7,7 +7,7 @@ from typing import NoReturn
 
 from relay.http.connections.connection import describe_error
 from relay.http.tls.sessions import RESUMPTION_SUPPORTED
-from relay.identity.ca_certificates import ca_directory_files, fallback_ca_file
+from relay.identity.ca_certificates import ca_directory_files
 from relay.model.destination import Tls
 from relay.text.pem import MAX_FILE_BYTES, pem_error
 
@@ -16,8 +16,6 @@ def tls_context(tls: Tls) -> ssl.SSLContext:
     """Returns the context for connections with these settings. Raises OSError."""
     context = ssl.create_default_context(cafile=tls.ca_file)
     if tls.ca_file is None:
-        if ca_file := fallback_ca_file():
-            context.load_verify_locations(ca_file)
         load_ca_directory(context)
     # Set the flags explicitly, because the defaults vary. Python before 3.13 rejects a trusted intermediate CA without
     # its root. Python 3.13 and later rejects a CA certificate without keyUsage, such as `openssl req -x509` creates.

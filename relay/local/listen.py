@@ -6,7 +6,6 @@ The demo and `make dev` also use this receiver. `relay run` never imports this m
 import os
 import random
 import socket
-import ssl
 import sys
 import threading
 import time
@@ -21,7 +20,6 @@ from typing import Any
 from urllib.parse import SplitResult, unquote
 
 from relay.errors import ConfigError, RelayError
-from relay.identity.ca_certificates import fallback_ca_file
 from relay.local.received import VALID, Received, check_signature, parse_int_header, text_or_base64
 from relay.model.delivery import Response
 
@@ -231,8 +229,7 @@ def error_response(status: int, reason: str) -> Response:
 def _connection(url: SplitResult) -> HTTPConnection:
     if url.scheme != "https":
         return HTTPConnection(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S)
-    context = ssl.create_default_context(cafile=fallback_ca_file())
-    return HTTPSConnection(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S, context=context)
+    return HTTPSConnection(url.hostname or "", url.port, timeout=FORWARD_TIMEOUT_S)
 
 
 def _forward(url: SplitResult, method: str, target: str, headers: Message, body: bytes) -> Response:

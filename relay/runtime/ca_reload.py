@@ -32,7 +32,7 @@ class CaReloader:
     def __init__(self, senders: Senders, endpoint_ca_file: str | None) -> None:
         self._senders = senders
         self._endpoint_ca_file = endpoint_ca_file
-        # Resolved once, because another search would skip an unusable system bundle and find certifi's instead.
+        # Resolved once, because Python stops reporting the system bundle's path while the file is missing.
         self._bundles = default_ca_bundles() | ({_ENDPOINTS: endpoint_ca_file} if endpoint_ca_file else {})
         self._valid_directory_files = _valid_directory_files()
         # The digest of each source's files at the last poll, and of the content in use.

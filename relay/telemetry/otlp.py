@@ -14,7 +14,6 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from relay.errors import ConfigError
-from relay.identity.ca_certificates import fallback_ca_file
 from relay.telemetry import otel_env
 from relay.telemetry.log import event, redact_credentials
 from relay.telemetry.otel_env import OtelSignal
@@ -27,10 +26,6 @@ if TYPE_CHECKING:
 _PACKAGE = "opentelemetry.exporter.otlp.proto"
 # The exporter's module and class name for each signal. The names are the same in the HTTP and gRPC packages.
 _EXPORTERS = {"traces": ("trace_exporter", "OTLPSpanExporter"), "metrics": ("metric_exporter", "OTLPMetricExporter")}
-_RESULT_ENUMS = {
-    "traces": ("opentelemetry.sdk.trace.export", "SpanExportResult"),
-    "metrics": ("opentelemetry.sdk.metrics.export", "MetricExportResult"),
-}
 _COMPRESSIONS = {"none": "NoCompression", "gzip": "Gzip", "deflate": "Deflate"}
 
 
@@ -125,11 +120,7 @@ def _create_exporter(signal: OtelSignal) -> Any:
     # Pass the compression explicitly, because the gRPC exporter rejects the value `none` in the environment variable.
     compression = _COMPRESSIONS[otel_env.exporter_option(signal, "COMPRESSION") or "none"]
     compressions = import_module("grpc" if grpc else package).Compression
-    options = {"compression": compressions[compression]}
-    # Only the HTTP exporter needs fallback CA certificates, because gRPC bundles its own.
-    if not (grpc or otel_env.exporter_option(signal, "CERTIFICATE")):
-        options["certificate_file"] = fallback_ca_file()
-    exporter = getattr(import_module(f"{package}.{module}"), name)(**options)
+    exporter = getattr(import_module(f"{package}.{module}"), name)(compression=compressions[compression])
     # The gRPC exporters for both signals log through their base class, which is in the module `exporter`.
     _log_state_changes(exporter, signal, _reason_filter(f"{package}.{'exporter' if grpc else module}"))
     if signal == "traces":
@@ -162,12 +153,7 @@ def _log_state_changes(exporter: Any, signal: OtelSignal, reason_filter: _Failur
     def export_and_log(*arguments: object, **options: object) -> Enum:
         nonlocal failing
         was_failing = failing
-        try:
-            result, reason = export(*arguments, **options), reason_filter.take()
-        except OSError as error:
-            # Older HTTP exporters, such as version 1.35, raise on a connection error instead of returning FAILURE.
-            module, name = _RESULT_ENUMS[signal]
-            result, reason = getattr(import_module(module), name).FAILURE, redact_credentials(str(error))
+        result, reason = export(*arguments, **options), reason_filter.take()
         failing = result.name != "SUCCESS"
         match signal, was_failing, failing:
             case "traces", False, True:

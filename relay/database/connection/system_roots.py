@@ -5,7 +5,7 @@ import os
 from psycopg import pq
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from relay.identity.ca_certificates import find_ca_file
+from relay.identity.ca_certificates import system_ca_file
 
 
 def with_system_roots(dsn: str) -> str:
@@ -19,7 +19,7 @@ def with_system_roots(dsn: str) -> str:
     # With `system`, libpq defaults to verify-full and rejects weaker modes. With a file path it does neither, so set
     # verify-full explicitly, and leave weaker modes for libpq to reject.
     if parameters.get("sslmode", environment.get("PGSSLMODE")) not in (None, "verify-full") or not (
-        file := find_ca_file()
+        file := system_ca_file()
     ):
         return dsn
     return make_conninfo(dsn, sslrootcert=file, sslmode="verify-full")

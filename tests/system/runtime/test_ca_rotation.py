@@ -166,21 +166,6 @@ async def is_trusted(sender: Sender, receiver: Receiver) -> bool:
     return isinstance(await sender.send(receiver.destination(url=url_of(receiver)), HEADERS, b"{}"), Response)
 
 
-@pytest.mark.parametrize("change", [Path.unlink, lambda file: file.write_text("")], ids=["deleted", "emptied"])
-async def test_unusable_system_bundle_is_not_replaced_by_certifi(
-    secure: Receiver, file: Path, monkeypatch: pytest.MonkeyPatch, change: Callable[[Path], object]
-) -> None:
-    for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
-        monkeypatch.delenv(name, raising=False)
-    paths = ssl.get_default_verify_paths()._replace(cafile=None, capath=None)
-    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: paths)
-    monkeypatch.setattr("relay.identity.ca_certificates.SYSTEM_FILES", (str(file),))
-    NEW.cert_pem.write_to_path(str(file))
-    async with Sender() as sender:
-        await reloaded(sender, lambda: change(file))
-        assert await is_trusted(sender, secure)
-
-
 @pytest.fixture
 def directory(file: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """SSL_CERT_DIR, with NEW in `file` and an unrelated CA."""
