@@ -13,8 +13,6 @@ from relay.model.delivery import BodyCheckError, Response
 MAX_FULL_BODY_BYTES = 65_536
 
 _UNSUPPORTED_CODINGS = frozenset({"br", "zstd", "compress", "x-compress", "dcb", "dcz", "aes128gcm"})
-# A proxy may compress a compressed body again. The limit bounds the work for one response.
-_MAX_CODINGS = 2
 
 
 class FullBodyReader(ResponseReader):
@@ -56,6 +54,8 @@ class FullBodyReader(ResponseReader):
         """Returns the response, with `full_body` set to the complete body or to the reason why it is unavailable."""
         response, full_body = super().response(), self._full_body()
         body = full_body if isinstance(full_body, bytes) else response.body
+        if full_body is BodyCheckError.ENCODING and "\ufffd" in body.decode(errors="replace"):
+            body = b""  # still compressed, so an echoed credential could not be redacted
         return replace(response, body=body[: self._kept_body_bytes], full_body=full_body)
 
     def _full_body(self) -> bytes | BodyCheckError:
@@ -70,34 +70,16 @@ def _decompress(body: bytes, content_encoding: str) -> bytes | BodyCheckError:
     listed = [name.strip() for name in content_encoding.lower().split(",")]
     # Misconfigured servers list other values, such as a charset, for a body that is not compressed.
     codings = [name for name in listed if name in COMPRESSIONS or name in _UNSUPPORTED_CODINGS]
-    if body and (len(codings) > _MAX_CODINGS or _UNSUPPORTED_CODINGS.intersection(codings)):
+    if not (body and codings):
+        return body
+    if len(codings) > 1 or codings[0] in _UNSUPPORTED_CODINGS:
         return BodyCheckError.ENCODING
-    for coding in reversed(codings):
-        result = _inflate(body, 32 + zlib.MAX_WBITS)
-        if result is BodyCheckError.ENCODING and coding == "deflate":
-            # Some servers omit the zlib wrapper (RFC 9110, section 8.4.1.2).
-            result = _inflate(body, -zlib.MAX_WBITS)
-        if isinstance(result, BodyCheckError):
-            return result
-        body = result
-    return body
-
-
-def _inflate(data: bytes, wbits: int) -> bytes | BodyCheckError:
-    body = b""
-    # A gzip body can consist of multiple members.
-    while data:
-        member = zlib.decompressobj(wbits)
-        try:
-            body += member.decompress(data, MAX_FULL_BODY_BYTES + 1 - len(body))
-        except zlib.error:
-            return BodyCheckError.ENCODING
-        if len(body) > MAX_FULL_BODY_BYTES:
-            return BodyCheckError.TOO_LARGE
-        if not member.eof:
-            return BodyCheckError.ENCODING
-        data = member.unused_data
-        # Scripts often print a newline after the compressed data, and gzip allows padding.
-        if not data.lstrip(b"\0\t\r\n "):
-            break
-    return body
+    decompressor = zlib.decompressobj(32 + zlib.MAX_WBITS)  # accepts a gzip or zlib header
+    try:
+        body = decompressor.decompress(body, MAX_FULL_BODY_BYTES + 1)
+    except zlib.error:
+        return BodyCheckError.ENCODING
+    if len(body) > MAX_FULL_BODY_BYTES:
+        return BodyCheckError.TOO_LARGE
+    # Scripts often print a newline after the compressed data, and gzip allows padding.
+    return body if decompressor.eof and not decompressor.unused_data.strip(b"\0\t\r\n ") else BodyCheckError.ENCODING

@@ -17,7 +17,7 @@
 | the destination's `signatures`             | for receivers that do not verify Standard Webhooks            |
 | the destination's headers, then the job's  | may not use a name in RESERVED_HEADERS                        |
 | the headers that a preset adds             | unless the destination or the job sets the same one           |
-| Accept-Encoding                            | `gzip, deflate` if `success_when` applies, unless already set |
+| Accept-Encoding                            | `gzip` if `success_when` applies, unless already set          |
 
 If the destination and the job set the same header, only the destination's value is sent, so that a producer cannot
 override the operator's credentials. With `auth.aws`, the job's `X-Amz-*` headers are dropped.
@@ -78,7 +78,7 @@ RESERVED_PREFIXES = ("relay-", "webhook-", "proxy-")
 ACCEPT = ("Accept", "*/*")
 
 # Without this header, a receiver may use any content coding (RFC 9110, section 12.5.3), and the body check would fail.
-_ACCEPT_ENCODING = ("Accept-Encoding", "gzip, deflate")
+_ACCEPT_ENCODING = ("Accept-Encoding", "gzip")
 _REVEAL_ALL = frozenset(get_args(RevealOption))
 _USER_AGENT = f"outbox-relay/{__version__}"
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
