@@ -66,22 +66,6 @@ def missing_paths(predicate: Predicate, payload: object) -> Iterator[JsonPath]:
         yield predicate.path
 
 
-def evaluate_text(predicate: Predicate, text: str) -> bool | None:
-    """Returns whether a response body matches, or None if the body is not JSON and the result depends on a path."""
-    try:
-        document = _decode(text)
-    except (ValueError, ArithmeticError, RecursionError):
-        document = _MISSING
-
-    def results_of(condition: Condition) -> set[bool]:
-        if isinstance(condition, Contains):
-            return {matches_predicate(condition, text)}
-        return {True, False} if document is _MISSING else {matches_predicate(condition, document)}
-
-    results = possible_results(predicate, results_of)
-    return results.pop() if len(results) == 1 else None
-
-
 def rejects(payload_filter: Filter | None, body: bytes) -> bool:
     """Whether the filter rejects this payload. A payload that cannot be parsed is not rejected, so its job is sent."""
     return payload_filter is not None and evaluate(payload_filter, body) is False

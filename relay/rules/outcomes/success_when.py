@@ -1,8 +1,5 @@
 """Checks the body of an otherwise successful response against the `success_when` setting."""
 
-import re
-from dataclasses import replace
-
 from relay.model.delivery import BodyCheckError, Response
 from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import (
@@ -17,10 +14,8 @@ from relay.model.filter import (
     ResponseCheck,
 )
 from relay.rules.matching.filter_syntax import BODILESS_STATUSES
-from relay.rules.matching.filters import evaluate_text
+from relay.rules.matching.filters import UNREADABLE, matches_predicate, parse_payload, possible_results
 from relay.rules.outcomes.body_decoding import DecodedBody, decode_body
-
-_ASCII_RUN = re.compile(r"[\x00-\x7f]+")
 
 
 def check_body(response: Response, destination: Destination, template: RequestTemplate) -> BodyCheckError | None:
@@ -39,55 +34,45 @@ def check_body(response: Response, destination: Destination, template: RequestTe
 def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | None:
     if isinstance(response.full_body, BodyCheckError):
         return response.full_body
-    body = decode_body(response.full_body, response.headers.get("content-type", ""))
-    if not body.texts:
+    raw = response.full_body
+    body = decode_body(raw, response.headers.get("content-type", ""))
+    if body is None:
         return BodyCheckError.NOT_TEXT
-    if body.is_exact and len(body.texts) == 1:
-        passes = evaluate_text(check.predicate, body.texts[0])
-    else:
-        passes = _evaluate_ambiguous(check.predicate, body)
-    if passes:
+    document = parse_payload(body.text.encode())
+    results = possible_results(check.predicate, lambda condition: _condition_results(condition, raw, body, document))
+    if results == {True}:
         return None
-    if not body.texts[0]:
+    if not body.text:
         return BodyCheckError.EMPTY
-    if passes is None:
-        return BodyCheckError.NOT_JSON if body.is_exact else BodyCheckError.NOT_TEXT
-    return BodyCheckError.MISMATCH
+    if results == {False}:
+        return BodyCheckError.MISMATCH
+    lacks_json = body.is_exact and document is UNREADABLE and _has_path(check.predicate)
+    return BodyCheckError.NOT_JSON if lacks_json else BodyCheckError.NOT_TEXT
 
 
-def _evaluate_ambiguous(predicate: Predicate, body: DecodedBody) -> bool | None:
-    """Evaluates a body whose decoding is uncertain. Returns None if the result depends on text that may be wrong."""
-    if isinstance(predicate, Exists) and not predicate.wanted:
-        return _evaluate_ambiguous(Junction("not", (replace(predicate, wanted=True),)), body)
-    if not isinstance(predicate, Junction):
-        return _evaluate_condition(predicate, body)
-    results = {_evaluate_ambiguous(part, body) for part in predicate.parts}
-    decisive = predicate.kind != "all"
-    if None in results and decisive not in results:
-        return None
-    return all(results) if predicate.kind == "all" else any(results) == (predicate.kind == "any")
+def _has_path(predicate: Predicate) -> bool:
+    if isinstance(predicate, Junction):
+        return any(map(_has_path, predicate.parts))
+    return not isinstance(predicate, Contains)
 
 
-def _evaluate_condition(condition: Condition, body: DecodedBody) -> bool | None:
-    """Evaluates one condition against a body whose charset is uncertain. Returns None if the result is unreliable.
+def _condition_results(condition: Condition, raw: bytes, body: DecodedBody, document: object) -> set[bool]:
+    """Returns a condition's result, or both results if a wrong decoding could have decided it."""
+    operands = _string_operands(condition)
+    is_reliable = body.is_exact and not any(_is_garbled(string, raw, body.text) for string in operands)
+    if isinstance(condition, Contains):
+        return {True} if matches_predicate(condition, body.text) else {False, not is_reliable}
+    # A body that parses as JSON has intact ASCII characters.
+    if document is not UNREADABLE and (is_reliable or all(map(str.isascii, operands))):
+        return {matches_predicate(condition, document)}
+    return {True, False}
 
-    A match is evidence that the decoding is correct, but a mismatch may be caused by a wrong decoding.
-    """
-    primary_result = evaluate_text(condition, body.texts[0])
-    if all(string.isascii() for string in _string_operands(condition)):
-        return primary_result if primary_result or body.preserves_ascii else None
-    if isinstance(condition, Comparison):  # wrongly decoded text can sort on either side of the bound
-        return primary_result if body.is_exact else None
-    if primary_result or any(evaluate_text(condition, text) for text in body.texts[1:]):
-        return True
-    if body.is_exact:
-        return primary_result
-    if isinstance(condition, Contains) and body.preserves_ascii:
-        # The ASCII parts of the substring decode reliably, so a missing part rules out a match. For example, a body
-        # without "chec" cannot contain "échec".
-        ascii_parts = _ASCII_RUN.findall(condition.substring)
-        return None if all(part in body.texts[0] for part in ascii_parts) else False
-    return None
+
+def _is_garbled(string: str, raw: bytes, text: str) -> bool:
+    """Whether the body contains `string` in one of the two most common charsets, but was decoded with another."""
+    in_cp1252 = string.encode("cp1252", "ignore")
+    is_in_cp1252 = len(in_cp1252) == len(string) and in_cp1252 in raw and text.encode() != raw
+    return string not in text and (is_in_cp1252 or string.encode(errors="replace") in raw)
 
 
 def _string_operands(condition: Condition) -> list[str]:

@@ -1,4 +1,4 @@
-"""`success_when` decodes responses in any charset, and never treats an undecodable error response as a success."""
+"""`success_when` decodes responses, and never treats an undecodable error response as a success."""
 
 import codecs
 import gzip
@@ -24,34 +24,44 @@ def check_error(check, body, charset=""):
 @pytest.mark.parametrize(
     ("start", "word", "codec", "charset"),
     [
-        (PROLOG % "ISO-8859-1", "reçu", "latin-1", ""),
-        (PROLOG % "windows-1251", "принято", "cp1251", ""),
-        (PROLOG % "windows-1251", "принято", "cp1251", "ISO-8859-1"),
-        (PROLOG % "windows-1251", "принято", "cp1251", "utf-8"),
-        ("<?xml version='1.0' encoding='Shift_JIS'?>", "受付", "cp932", ""),
-        (PROLOG % "ISO-2022-JP", "受付", "iso2022_jp", ""),
+        (PROLOG % "windows-1251", "принято", "cp1251", '"windows-1251"'),
         (PROLOG % "utf-16", "reçu", "utf-8", ""),
-        (PROLOG % "utf-16", "reçu", "latin-1", ""),
-        ("<html><META charset=koi8-r>", "принято", "koi8_r", ""),
-        ('<meta http-equiv="Content-Type" content="text/html; charset=gb2312">', "成功", "gbk", ""),
-        *(("", "принято", "cp1251", charset) for charset in ('"windows-1251"', "'windows-1251'")),
-        *(("", "受付", "cp932", charset) for charset in ("Windows-31J", "x-sjis")),
-        *(("", "สำเร็จ", "cp874", charset) for charset in ("windows-874", "TIS-620")),
-        ("", "완료", "cp949", "windows-949"),
-        ("", "成功", "gbk", "x-gbk"),
-        *(("", "reçu", "latin-1", charset) for charset in ("", "utf-8", "unknown", "utf-16", "rot13")),
-        *(("", "reçu", codec, charset) for codec in WIDE for charset in ("", "utf-8", "utf-16", "utf-16le")),
+        ("", "принято", "utf-8", "ISO-8859-1"),
+        ("", "受付", "cp932", "Windows-31J"),
+        ("", "受付", "iso2022_jp", "ISO-2022-JP"),
+        *(("", "reçu", codec, "") for codec in WIDE),
         *(("\ufeff", "受付", codec, "ISO-8859-1") for codec in ("utf-8", *WIDE)),
     ],
 )
-def test_contains_finds_text_in_any_charset(start, word, codec, charset):
+def test_contains_finds_text_in_unicode_or_the_declared_charset(start, word, codec, charset):
     body = f"{start}<status>accepted: {word}</status>".encode(codec)
-    for text in ("accepted", word):
-        assert check_error({"contains": text}, body, charset) is None
-        assert check_error({"not": {"contains": text}}, body, charset) is BodyCheckError.MISMATCH
-    for text in ("error", "échec"):
-        assert check_error({"not": {"contains": text}}, body, charset) is None
-        assert check_error({"contains": text}, body, charset) is BodyCheckError.MISMATCH
+    assert check_error({"all": [{"contains": word}, {"not": {"contains": "échec"}}]}, body, charset) is None
+    assert check_error({"not": {"contains": word}}, body, charset) is BodyCheckError.MISMATCH
+
+
+@pytest.mark.parametrize("body", [b"accepted \xff", b"accepted\0"])
+def test_only_a_positive_contains_passes_on_a_damaged_body(body):
+    assert check_error({"contains": "accepted"}, body) is None
+    assert check_error({"not": {"contains": "error"}}, body) is BodyCheckError.NOT_TEXT
+
+
+@pytest.mark.parametrize(
+    ("word", "body", "charset"),
+    [
+        ("ошибка", "ошибка".encode() + b"\xd0", "ISO-8859-1"),
+        ("ошибка", (PROLOG % "windows-1251" + "ошибка").encode("cp1251"), "ISO-8859-1"),
+        ("失敗", (PROLOG % "ISO-2022-JP" + "失敗").encode("iso2022_jp"), ""),
+        ("échec", "échec".encode("latin-1"), "windows-1251"),
+        ("ошибка", "ошибка".encode("utf-16-le"), "utf-16be"),
+    ],
+)
+def test_wrong_charset_does_not_hide_a_non_ascii_error(word, body, charset):
+    assert check_error({"not": {"contains": word}}, body, charset) is BodyCheckError.NOT_TEXT
+
+
+@pytest.mark.parametrize("charset", ["punycode", "idna", "utf-7", "unicode_escape", "zlib", "cp037", "a\0b", "\ud800"])
+def test_codec_that_is_not_a_web_charset_is_ignored(charset):
+    assert check_error({"contains": r"+2AA- \ud800"}, rb"+2AA- \ud800", charset) is None
 
 
 def test_trailing_nul_byte_after_json_is_ignored():
@@ -76,8 +86,8 @@ JSON = '{"ok": true, "état": "reçu", "note": "?"}'
         (JSON.replace("?", "\ud83d").encode("utf-16", "surrogatepass"), ""),
     ],
 )
-def test_json_with_a_few_invalid_bytes_can_still_be_checked(body, charset):
-    parts = [{"path": "$.ok", "eq": True}, {"path": "$['état']", "eq": "reçu"}, {"path": "$.error", "exists": False}]
+def test_json_with_a_few_invalid_bytes_can_be_checked_with_ascii_conditions(body, charset):
+    parts = [{"path": "$.ok", "eq": True}, {"path": "$.error", "exists": False}]
     assert check_error({"all": parts}, body, charset) is None
     assert check_error({"path": "$.ok", "eq": False}, body, charset) is BodyCheckError.MISMATCH
 
@@ -91,7 +101,7 @@ def test_json_with_a_few_invalid_bytes_can_still_be_checked(body, charset):
         ({"path": "$.status", "lt": "о"}, BodyCheckError.NOT_TEXT),
         ({"path": "$['код']", "exists": False}, BodyCheckError.NOT_TEXT),
         ({"all": [{"contains": "status"}, {"not": {"contains": "ошибка"}}]}, BodyCheckError.NOT_TEXT),
-        ({"all": [{"contains": "done"}, {"not": {"contains": "ошибка"}}]}, BodyCheckError.MISMATCH),
+        ({"all": [{"contains": "done"}, {"not": {"contains": "ошибка"}}]}, BodyCheckError.NOT_TEXT),
         ({"any": [{"contains": "status"}, {"contains": "ошибка"}]}, None),
     ],
 )
@@ -119,13 +129,6 @@ def test_check_that_depends_on_non_ascii_text_fails_if_the_charset_is_unknown(ch
 )
 def test_unreadable_or_mislabeled_error_does_not_pass_a_negated_check(body, charset):
     assert check_error({"not": {"contains": "error"}}, body, charset) is not None
-
-
-@pytest.mark.parametrize("text", ["ошибка", "错误", "错误 一"])
-@pytest.mark.parametrize("charset", ["utf-16le", "utf-16be"])
-def test_body_declared_as_utf_16_is_decoded_even_without_ascii_characters(text, charset):
-    assert check_error({"contains": text}, text.encode(charset), charset) is None
-    assert check_error({"not": {"contains": "成功"}}, text.encode(charset), charset) is None
 
 
 def test_short_substring_is_not_found_in_binary_data():
