@@ -32,7 +32,7 @@ from typing import Annotated, Any, get_args, get_origin
 
 from benchmarks.catalog import BENCHMARKS, TESTS, listing
 from relay import __version__
-from tests.support.scenario import Length, length_name
+from tests.support.scenario import Length
 
 
 def _option(parameter: inspect.Parameter) -> dict[str, Any]:
@@ -41,7 +41,6 @@ def _option(parameter: inspect.Parameter) -> dict[str, Any]:
     match parameter.name:
         case "length":
             return {
-                "type": length_name,
                 "choices": ("short", "full"),
                 "default": "full",
                 "help": "short is a quick check; full produces the published results (default: full)",

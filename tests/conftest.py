@@ -1,10 +1,7 @@
 """Shared fixtures: one PostgreSQL server per test process, and a migrated database that is emptied between tests."""
 
-import contextlib
 import gc
 import signal
-import socket
-import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import count
 from pathlib import Path
@@ -15,7 +12,6 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from relay.database.schema.migrate import migrate
-from relay.local.devenv import LEGACY_PORT
 from relay.local.sandbox import Sandbox
 from tests.support.environment import COLLATION, MAJOR, NO_AUTOVACUUM_RUNS, OPTIONS, POOLER, new_sandbox
 from tests.support.fixtures import installation  # noqa: F401 - a fixture
@@ -45,20 +41,6 @@ settings.load_profile("repeatable")
 # inherit that setting and ignore Ctrl-C.
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Reserves the legacy port of `make dev`, which Linux could otherwise use for a test's outgoing connection.
-
-    Binding a socket removes the port from ephemeral port selection. The socket does not listen, so `make dev` can still
-    bind the port.
-    """
-    if sys.platform == "linux":
-        reserved = socket.socket()
-        config.add_cleanup(reserved.close)
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        with contextlib.suppress(OSError):  # `make dev` may already be using the port.
-            reserved.bind(("127.0.0.1", LEGACY_PORT))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -15,15 +15,12 @@ from contextlib import ExitStack, contextmanager
 
 from relay.errors import RelayError
 from relay.local.devenv_incident import run_incident
-from relay.local.forward import forward_port
 from relay.local.listen import Behavior, Listener
 from relay.local.postgres import Postgres, find_binaries, unset_libpq_variables
 from relay.local.sandbox import Sandbox
 
 #: Below 32768, to avoid the ephemeral ports that the system assigns to outgoing connections.
 POSTGRES_PORT = 24320
-#: Forwarded to POSTGRES_PORT if it is free, because users' scripts may still connect to this port.
-LEGACY_PORT = 54320
 RECEIVER_PORT = 8099
 DATABASE = "shop"
 INCIDENT_DATABASE = "incident"
@@ -43,10 +40,6 @@ def run_devenv() -> int:
             Postgres(sandbox, port=POSTGRES_PORT) as postgres,
             ExitStack() as optional,
         ):
-            try:
-                optional.enter_context(forward_port(LEGACY_PORT, to=POSTGRES_PORT))
-            except OSError:
-                print(f"port {LEGACY_PORT} is in use, so PostgreSQL is available only on port {POSTGRES_PORT}")
             postgres.create_database(DATABASE)
             print(f"PostgreSQL {DSN}\nreceiver   {receiver.url}\npress Ctrl-C to stop both", flush=True)
             with _serve_in_background(receiver):

@@ -34,17 +34,11 @@ class Length:
         return short if self.is_short else full
 
 
-def length_name(given: str) -> str:
-    """Parses `--length`, accepting `long` as an alias of `full`."""
-    return "full" if given == "long" else given
-
-
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("scenarios")
     group.addoption("--seed", type=int, help="what a scenario draws its choices from; by default, a new one")
     group.addoption(
         "--length",
-        type=length_name,
         choices=TIMEOUTS_S,
         default="short",
         help="short, as in `make nightly`, or full, as in `make extended`",

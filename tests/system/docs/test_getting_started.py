@@ -14,7 +14,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from relay.local.devenv import DSN, LEGACY_PORT, POSTGRES_PORT, RECEIVER_PORT
+from relay.local.devenv import DSN, POSTGRES_PORT, RECEIVER_PORT
 from tests.support.markdown import ROOT, text
 from tests.support.ports import wait_for_port
 from tests.support.queries import rows, until
@@ -84,16 +84,6 @@ async def terminal(folder: Path) -> AsyncIterator[Terminal]:
         await shell.wait()
 
 
-def test_dev_environment_starts_even_if_its_legacy_port_is_in_use() -> None:
-    with socket.create_server(("127.0.0.1", LEGACY_PORT)), subprocess.Popen(DEVENV, stdout=subprocess.PIPE) as stand:
-        try:
-            assert b"press Ctrl-C to stop both\n" in stand.stdout
-            psycopg.connect(DSN).close()
-        finally:
-            stand.terminate()
-    assert stand.returncode == 0
-
-
 @pytest.mark.parametrize("port", [POSTGRES_PORT, pytest.param(RECEIVER_PORT, marks=pytest.mark.long)])
 def test_dev_environment_error_mentions_only_the_port_that_is_in_use(port: int) -> None:
     with socket.create_server(("127.0.0.1", port)):
@@ -112,8 +102,7 @@ async def test_getting_started_commands_work_in_sequence(clone: Path) -> None:
             program, fail, explain, serve, result = of_receiver
             assert "applied" in await shop.paste(configure)
             await shop.paste(run)
-            # The legacy port must reach the same database that the guide uses.
-            async with await psycopg.AsyncConnection.connect(DSN, port=LEGACY_PORT, autocommit=True) as connection:
+            async with await psycopg.AsyncConnection.connect(DSN, autocommit=True) as connection:
                 await shop.paste(insert)
                 await until(connection, "SELECT count(*) = 1 FROM outbox.job WHERE status = 'done'")
                 assert "billing" in await shop.paste(look)

@@ -126,9 +126,9 @@ def test_stage_with_exit_code_77_is_reported_as_skipped(tmp_path: Path) -> None:
     assert "this machine cannot run: special\n" in done.stdout
 
 
-def test_stages_can_be_selected_by_group_or_former_name(tmp_path: Path) -> None:
-    stages = "group both a b\nrenamed old d\n" + "".join(f"stage {name} 60 true\n" for name in "abcd")
-    done = nightly(project(tmp_path, stages), "ONLY=both old")
+def test_stages_can_be_selected_by_group_or_name(tmp_path: Path) -> None:
+    stages = "group both a b\n" + "".join(f"stage {name} 60 true\n" for name in "abcd")
+    done = nightly(project(tmp_path, stages), "ONLY=both d")
     assert [name for name, _ in results(done.stdout)] == ["a", "b", "d"]
 
 

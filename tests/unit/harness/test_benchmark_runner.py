@@ -64,7 +64,7 @@ def test_invalid_command_line_exits_with_a_specific_error(words: list[str], erro
     ("options", "given"),
     [
         ([], ["full", ["warm", "cold"], None]),
-        (["--length", "long"], ["full", ["warm", "cold"], None]),
+        (["--length", "full"], ["full", ["warm", "cold"], None]),
         (["--length", "short", "--only", "cold", "--seconds", "1.5"], ["short", ["cold"], 1.5]),
     ],
 )

@@ -50,7 +50,7 @@ def test_default_run_is_short_and_prints_its_seed_and_reports(output):
 
 
 def test_full_run_uses_the_given_seed_large_sizes_and_long_scenarios(output):
-    printed = output("--seed", "0", "--length", "long")  # `long` is an alias of `full`.
+    printed = output("--seed", "0", "--length", "full")
     assert "--seed 0 --length full\n" in printed
     assert "\ndrew 0 for 500 jobs\n" in printed
     assert "test_long PASSED" in printed
