@@ -34,14 +34,12 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
-# Each field is passed as one array parameter, so the SQL text is the same for any number of jobs or timers. The INSERT
-# includes a column from _OPTIONAL_COLUMNS only if some job sets it, so that it also works on an older schema that lacks
-# the column.
+# Each field is passed as one array parameter, so the SQL text is the same for any number of jobs or timers.
 _INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
-                        run_at, priority, max_attempts, traceparent, tracestate{added})
+                        run_at, priority, max_attempts, traceparent, tracestate, expires_at, tenant)
 SELECT j.topic, j.payload::json, j.entity_key, j.destination, j.body, j.content_type, j.headers::jsonb,
-       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate{added}
+       j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate, j.expires_at, j.tenant
   FROM unnest({arrays})
   WITH ORDINALITY AS j ({names}, place)
  ORDER BY j.place
@@ -81,7 +79,6 @@ _TYPES: dict[LiteralString, LiteralString] = {
     "name": "text",
     "keep_time": "boolean",
 }
-_OPTIONAL_COLUMNS: tuple[LiteralString, ...] = ("expires_at", "tenant")
 # Placeholder numbers are spelled out because psycopg's type hints require a LiteralString, and str(n) is not one.
 _PLACEHOLDER_NUMBERS: list[LiteralString] = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17".split()  # noqa: SIM905
 
@@ -203,8 +200,7 @@ def _build_statement(
         placeholder.format(number=number, name=name, kind=_TYPES[name])
         for number, name in zip(_PLACEHOLDER_NUMBERS, names, strict=False)
     ]
-    added: list[LiteralString] = [", " + name for name in _OPTIONAL_COLUMNS if name in columns]
-    statement = template.format(arrays=", ".join(arrays), names=", ".join(names), added="".join(added))
+    statement = template.format(arrays=", ".join(arrays), names=", ".join(names))
     return statement, {name: columns[name] for name in names}
 
 
@@ -212,8 +208,7 @@ def _select_template(items: Sequence[Job | Schedule | Unschedule]) -> tuple[Lite
     if not items:
         raise ValueError("no job to insert: pass at least one")
     if len(jobs := [item for item in items if isinstance(item, Job)]) == len(items):
-        unused = [name for name in _OPTIONAL_COLUMNS if all(getattr(job, name) is None for job in jobs)]
-        return _INSERT, {name: values for name, values in _job_columns(jobs).items() if name not in unused}
+        return _INSERT, _job_columns(jobs)
     if len(timers := [item for item in items if isinstance(item, Schedule)]) == len(items):
         return _SCHEDULE, _job_columns([item.job for item in timers]) | _columns(timers, ("name", "keep_time"))
     if all(isinstance(item, Unschedule) for item in items):

@@ -4,7 +4,6 @@ import asyncio
 
 import psycopg
 
-import outbox_producer
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script
@@ -18,8 +17,6 @@ ENQUEUE = "SELECT outbox.enqueue_ordered('t', 'e', '{}', 'shop')"
 async def test_replacing_enqueue_ordered_preserves_grants_and_prepared_statements(new_database: str) -> None:
     await migrate(new_database, load_migrations()[:BEFORE])
     async with connected(new_database) as producer, connected(new_database) as watcher:
-        # The current outbox_producer package must also work before the migration.
-        await producer.execute(*outbox_producer.psycopg(outbox_producer.Job("t", "{}")))
         await producer.execute("GRANT EXECUTE ON FUNCTION outbox.enqueue_ordered TO pg_monitor WITH GRANT OPTION")
         await producer.execute("SET ROLE outbox_producer")
         await producer.execute(ENQUEUE, prepare=True)
@@ -29,7 +26,7 @@ async def test_replacing_enqueue_ordered_preserves_grants_and_prepared_statement
             await until(watcher, "SELECT cardinality(pg_blocking_pids(%s)) > 0", producer.info.backend_pid)
         await call
         await producer.execute(ENQUEUE, prepare=True)
-        assert await value(watcher, "SELECT count(*) FROM outbox.job") == 4
+        assert await value(watcher, "SELECT count(*) FROM outbox.job") == 3
         may = "SELECT has_function_privilege(%s, 'outbox.enqueue_ordered'::regproc, %s)"
         assert await value(watcher, may, "pg_monitor", "EXECUTE WITH GRANT OPTION")
         assert not await value(watcher, may, "outbox_reader", "EXECUTE")
