@@ -12,7 +12,6 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -21,7 +20,6 @@ from benchmarks.kit.jobs import DESTINATION
 from benchmarks.peers.commands import Job, Put, run_command
 from relay.config.sections import RetentionSection
 from relay.database.connection.pool import Database
-from relay.database.schema.migrate import migrate
 from relay.maintenance.deletion import prune_jobs
 
 _INSERT = b"""
@@ -31,6 +29,12 @@ SELECT 'bench', 'bench', j.entity_key, j.payload::json
 """
 #: The INSERT from the README, for a destination that subscribes to the topic `bench`.
 INSERT_BY_TOPIC = b"INSERT INTO outbox.job (topic, payload, entity_key) VALUES ('bench', %s, %s)"
+
+
+async def prepare(dsn: str) -> None:
+    """Installs the outbox with the command, so that each release gets its own defaults."""
+    command, environment = [sys.executable, "-m", "relay", "migrate"], os.environ | {"RELAY_DATABASE_DSN": dsn}
+    subprocess.run(command, env=environment, stdout=subprocess.DEVNULL, check=True)  # noqa: ASYNC221 - nothing else runs
 
 
 @asynccontextmanager
@@ -75,4 +79,4 @@ async def retain(dsn: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(run_command(prepare=partial(migrate, compress_if_new=True), producer=producer, run=run, retain=retain))
+    asyncio.run(run_command(prepare=prepare, producer=producer, run=run, retain=retain))

@@ -47,9 +47,8 @@ CREATE TABLE outbox.backfill (
     CONSTRAINT backfill_pkey PRIMARY KEY (destination)
 );
 
--- Compatibility: `relay backfill` of earlier releases does not support merges. If it processed a merge, it would copy
--- jobs twice or remove the destination, so this constraint makes it fail instead. NOT VALID is harmless: rows that
--- predate the constraint have no phase, and so satisfy it.
+-- A merge must never take the steps of an ordinary backfill, which would copy jobs twice or remove the destination.
+-- NOT VALID is harmless: rows that predate the constraint have no phase, and so satisfy it.
 ALTER TABLE outbox.backfill ADD CONSTRAINT backfill_merge_has_its_own_steps CHECK (
     phase IS NULL
     OR (phase IN ('check', 'copy', 'move', 'undo') AND cut_id IS NULL

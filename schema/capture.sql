@@ -14,7 +14,7 @@
 --       and partitions do not inherit it.
 --   outbox_capture_truncate
 --       Records a TRUNCATE; see truncation.sql. Partitions do not inherit statement triggers, so outbox.capture creates
---       one on each existing partition. Captures defined before release 1.14 lack this trigger.
+--       one on each existing partition. A stored capture can lack this trigger until it is defined again.
 --
 -- A WHEN clause runs with the writer's privileges, so PUBLIC needs EXECUTE on the functions that it calls. To prevent
 -- direct calls, those functions are in a separate schema, outbox_capture, on which PUBLIC has no USAGE. PostgreSQL
@@ -590,7 +590,7 @@ COMMENT ON FUNCTION outbox.prepare_capture IS 'Creates or renews the schema outb
 -- Returns a table's capture definition, or null if the table is not captured. The keys are the options passed to
 -- outbox_capture.read, plus `topic` and `partition` (whether the table was a partition when it was captured).
 --
--- Compatibility: definitions created by schema version 51 lack `partition`.
+-- A stored definition can lack `partition`.
 CREATE FUNCTION outbox.capture_definition(tbl regclass) RETURNS jsonb
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp

@@ -259,7 +259,7 @@ $$;
 -- Rejects changes to an endpoint's name or tenant. When `state` changes, increments the version and resets the probe
 -- schedule and the time spent failing, so that a reactivated endpoint is probed immediately and gets the full period
 -- before it is disabled again. Also maintains `collects_until`, `missed_from` and `missed_until`.
-CREATE FUNCTION outbox.keep_endpoint() RETURNS trigger
+CREATE FUNCTION outbox.maintain_endpoint() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -293,11 +293,11 @@ $$;
 
 CREATE TRIGGER endpoint_keep BEFORE UPDATE OF name, tenant, state ON outbox.endpoint
     FOR EACH ROW
-    EXECUTE FUNCTION outbox.keep_endpoint();
+    EXECUTE FUNCTION outbox.maintain_endpoint();
 
 -- Sends a NOTIFY to wake idle replicas, as the insert trigger on outbox.job does. Busy replicas find the change by
 -- polling.
-CREATE FUNCTION outbox.announce_endpoint() RETURNS trigger
+CREATE FUNCTION outbox.notify_endpoint_change() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -312,8 +312,8 @@ $$;
 CREATE TRIGGER endpoint_announce AFTER INSERT OR UPDATE ON outbox.endpoint
     FOR EACH ROW
     WHEN (NEW.changed)
-    EXECUTE FUNCTION outbox.announce_endpoint();
+    EXECUTE FUNCTION outbox.notify_endpoint_change();
 
 CREATE TRIGGER endpoint_chore_announce AFTER INSERT ON outbox.endpoint_chore
     FOR EACH ROW
-    EXECUTE FUNCTION outbox.announce_endpoint();
+    EXECUTE FUNCTION outbox.notify_endpoint_change();

@@ -74,7 +74,7 @@ COMMENT ON TABLE outbox.incident_state IS
 
 -- relay.destination.paused and relay.destination.resumed
 
-CREATE FUNCTION outbox.tell_pause() RETURNS trigger
+CREATE FUNCTION outbox.write_pause_event() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -94,23 +94,23 @@ $$;
 CREATE TRIGGER destination_tell_first_pause AFTER INSERT ON outbox.destination
     FOR EACH ROW
     WHEN (NEW.paused_at IS NOT NULL)
-    EXECUTE FUNCTION outbox.tell_pause();
+    EXECUTE FUNCTION outbox.write_pause_event();
 
 CREATE TRIGGER destination_tell_pause AFTER UPDATE ON outbox.destination
     FOR EACH ROW
     WHEN ((OLD.paused_at IS NULL) <> (NEW.paused_at IS NULL))
-    EXECUTE FUNCTION outbox.tell_pause();
+    EXECUTE FUNCTION outbox.write_pause_event();
 
 CREATE TRIGGER destination_tell_changed_pause AFTER UPDATE ON outbox.destination
     FOR EACH ROW
     WHEN (OLD.paused_at IS NOT NULL AND NEW.paused_at IS NOT NULL
           AND (OLD.paused_why, OLD.paused_until) IS DISTINCT FROM (NEW.paused_why, NEW.paused_until))
-    EXECUTE FUNCTION outbox.tell_pause();
+    EXECUTE FUNCTION outbox.write_pause_event();
 
 
 -- relay.destination.failing and relay.destination.recovered
 
-CREATE FUNCTION outbox.tell_failure() RETURNS trigger
+CREATE FUNCTION outbox.write_failure_event() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -130,12 +130,12 @@ $$;
 CREATE TRIGGER destination_tell_failure AFTER UPDATE ON outbox.destination
     FOR EACH ROW
     WHEN (OLD.failing <> NEW.failing)
-    EXECUTE FUNCTION outbox.tell_failure();
+    EXECUTE FUNCTION outbox.write_failure_event();
 
 
 -- relay.endpoint.failing, relay.endpoint.recovered and relay.endpoint.disabled
 
-CREATE FUNCTION outbox.tell_endpoint() RETURNS trigger
+CREATE FUNCTION outbox.write_endpoint_event() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -161,7 +161,7 @@ $$;
 CREATE TRIGGER endpoint_tell AFTER UPDATE ON outbox.endpoint
     FOR EACH ROW
     WHEN (OLD.failing <> NEW.failing OR OLD.state <> NEW.state)
-    EXECUTE FUNCTION outbox.tell_endpoint();
+    EXECUTE FUNCTION outbox.write_endpoint_event();
 
 
 -- relay.operation
@@ -169,7 +169,7 @@ CREATE TRIGGER endpoint_tell AFTER UPDATE ON outbox.endpoint
 -- Writes relay.operation events for new audit log entries. A statement can affect many jobs, so its entries with the
 -- same destination, actor, verb and reason are combined into one event. An operation on a job that is itself a relay
 -- event produces no further event.
-CREATE FUNCTION outbox.tell_operations() RETURNS trigger
+CREATE FUNCTION outbox.write_operation_events() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -190,12 +190,12 @@ $$;
 CREATE TRIGGER operation_tell AFTER INSERT ON outbox.operation
     REFERENCING NEW TABLE AS inserted
     FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox.tell_operations();
+    EXECUTE FUNCTION outbox.write_operation_events();
 
 
 -- relay.replay.finished
 
-CREATE FUNCTION outbox.tell_replay() RETURNS trigger
+CREATE FUNCTION outbox.write_replay_event() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -211,12 +211,12 @@ $$;
 CREATE TRIGGER replay_tell AFTER UPDATE ON outbox.replay
     FOR EACH ROW
     WHEN (OLD.ended_at IS NULL AND NEW.ended_at IS NOT NULL)
-    EXECUTE FUNCTION outbox.tell_replay();
+    EXECUTE FUNCTION outbox.write_replay_event();
 
 
 -- relay.backfill.finished
 
-CREATE FUNCTION outbox.tell_backfill() RETURNS trigger
+CREATE FUNCTION outbox.write_backfill_event() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -231,4 +231,4 @@ $$;
 CREATE TRIGGER backfill_tell AFTER UPDATE ON outbox.backfill
     FOR EACH ROW
     WHEN (OLD.ended_at IS NULL AND NEW.ended_at IS NOT NULL)
-    EXECUTE FUNCTION outbox.tell_backfill();
+    EXECUTE FUNCTION outbox.write_backfill_event();

@@ -23,11 +23,10 @@ CREATE TABLE outbox.replica (
     -- same destination name, which would split the destination's jobs between those receivers.
     fingerprint  text,
     fingerprints jsonb       NOT NULL DEFAULT '{}',
-    knows_rules  boolean     NOT NULL DEFAULT false,
-    -- False for a replica whose release predates endpoints. It would treat their jobs as having an unknown destination.
-    knows_endpoints boolean  NOT NULL DEFAULT false,
-    -- False for a replica whose release predates outbox.job.planned_at. It counts every retry toward `max_attempts`.
-    knows_planned boolean    NOT NULL DEFAULT false,
+    -- Only release 1.20.0 reads these columns. Drop them once a rolling upgrade from that release is no longer supported.
+    knows_rules     boolean  NOT NULL DEFAULT true,
+    knows_endpoints boolean  NOT NULL DEFAULT true,
+    knows_planned   boolean  NOT NULL DEFAULT true,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
 
@@ -44,12 +43,8 @@ COMMENT ON COLUMN outbox.replica.fingerprint IS
 COMMENT ON COLUMN outbox.replica.fingerprints IS
     'For each destination that it shares with a replica that has another fingerprint: such hashes of the URL and of '
     'each signing secret, and since when, in seconds since the epoch.';
-COMMENT ON COLUMN outbox.replica.knows_rules IS
-    'False for a replica of an earlier release, which sends expired, superseded and filtered jobs too.';
 
--- Returns whether a live replica of an earlier release serves this destination. Such a replica would count early tries
--- (retries that should use no attempt) toward `max_attempts`. This is a function so that only failed jobs pay for it: a
--- subquery would add its startup cost to every settle.
+-- Only release 1.20.0 calls this function, in every settle. Drop it together with the `knows_*` columns.
 CREATE FUNCTION outbox.has_older_replica(destination text, alive interval) RETURNS boolean
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp

@@ -23,7 +23,7 @@ CREATE TABLE outbox.attempt (
     trace_id    text,
     -- The response's Retry-After delay, if it applied to the whole destination.
     retry_after_s      double precision,
-    -- Compatibility: used only by releases 1.10 and 1.11, to distinguish a poison job from an outage.
+    -- Unused. Data-only dumps name this column, so they could not be restored without it.
     other_delivered_at timestamptz,
     CONSTRAINT attempt_pkey PRIMARY KEY (job_id, claim),
     CONSTRAINT attempt_response_is_at_most_4_kib CHECK (octet_length(response) <= 4096),
@@ -40,7 +40,7 @@ COMMENT ON TABLE outbox.attempt IS
 -- toward `max_attempts` are deleted first, oldest first; they are recognized by having the same number as the next
 -- attempt. After that, the oldest remaining attempts are deleted. Locked rows are skipped, so that a settle never waits
 -- for retention.
-CREATE FUNCTION outbox.forget_attempts() RETURNS trigger
+CREATE FUNCTION outbox.prune_attempts() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -65,7 +65,7 @@ $$;
 CREATE TRIGGER attempt_forget AFTER INSERT ON outbox.attempt
     FOR EACH ROW
     WHEN (NEW.claim > 50)
-    EXECUTE FUNCTION outbox.forget_attempts();
+    EXECUTE FUNCTION outbox.prune_attempts();
 
 
 -- Error responses of deleted jobs
@@ -156,7 +156,7 @@ COMMENT ON TABLE outbox.delivery IS
 
 -- Deletes the earlier deliveries of a deleted job. A cascading foreign key would search outbox.delivery for every
 -- deleted job, whereas the trigger fires only for jobs that were sent again.
-CREATE FUNCTION outbox.forget_deliveries() RETURNS trigger
+CREATE FUNCTION outbox.delete_deliveries() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -172,14 +172,14 @@ $$;
 CREATE TRIGGER job_forget AFTER DELETE ON outbox.job
     FOR EACH ROW
     WHEN (OLD.redrive)
-    EXECUTE FUNCTION outbox.forget_deliveries();
+    EXECUTE FUNCTION outbox.delete_deliveries();
 
 
 -- Successful responses
 --
 -- Successful responses have their own table, because every row of outbox.attempt counts as a failure.
 
--- `job_id` is not a foreign key, because `relay disarm-copy` of earlier releases truncates outbox.job without this table.
+-- `job_id` is not a foreign key, because a cascade would search this table for every deleted job.
 CREATE TABLE outbox.response (
     job_id       bigint      NOT NULL,
     delivered_at timestamptz NOT NULL, -- the job's `finished_at`, unless the job was resent since
@@ -192,8 +192,8 @@ COMMENT ON TABLE outbox.response IS
     'The start of the latest successful response to a job, if its destination sets store_responses.';
 
 -- Deletes a job's stored response when the job or its content is deleted, because a response can echo the payload.
--- Using triggers also covers manual statements, and earlier releases that predate this table.
-CREATE FUNCTION outbox.forget_response() RETURNS trigger
+-- Using triggers also covers manual statements.
+CREATE FUNCTION outbox.delete_response() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
@@ -216,11 +216,11 @@ $$;
 CREATE TRIGGER job_forget_response AFTER DELETE OR UPDATE OF body ON outbox.job
     FOR EACH ROW
     WHEN ((OLD.status = 'done' OR OLD.redrive) AND pg_catalog.pg_relation_size('outbox.response') > 0)
-    EXECUTE FUNCTION outbox.forget_response();
+    EXECUTE FUNCTION outbox.delete_response();
 
 CREATE TRIGGER job_forget_all_responses AFTER TRUNCATE ON outbox.job
     FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox.forget_response();
+    EXECUTE FUNCTION outbox.delete_response();
 
 
 -- The audit log

@@ -33,9 +33,8 @@
 --   doubtful   whether the row needs the validation in step 5
 --   fault      the error message, if routing failed
 --
--- Compatibility: clients match on the constraint names in errors, so each rule is reported as a separate constraint and
--- keeps its name. Despite its name, job_topic_does_not_begin_with_relay rejects only the topics that
--- outbox.is_event_topic matches.
+-- Clients match on the constraint names in errors, so each rule is reported as a separate constraint. Despite its name,
+-- job_topic_does_not_begin_with_relay rejects only the topics that outbox.is_event_topic matches.
 CREATE FUNCTION outbox.route() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -162,8 +161,8 @@ BEGIN
         size := octet_length(NEW.payload::text);
         NEW.uncompressed_bytes := CASE WHEN size > 1024 OR pg_column_size(NEW.headers) > 512 THEN size END;
 
-        -- 3. The rules for input. As among constraints, the first broken one in the order of names is reported. A
-        -- restore inserts claimed jobs too, which older versions accepted. Lengths are checked apart from characters,
+        -- 3. Validate the input. As with constraints, the first violated rule in name order is reported. Claimed jobs
+        -- are exempt, so that a restore accepts every stored row. Lengths are checked separately from characters,
         -- because PostgreSQL is slow to match a bound such as {1,255}. Patterns with a backslash are in dollar quotes,
         -- because the producer's session parses them, whatever its standard_conforming_strings.
         IF NEW.claims = 0 THEN
@@ -319,12 +318,11 @@ BEGIN
         END IF;
     END IF;
 
-    -- 6. Wakes idle replicas for a job that is due before their next poll. The flag holds the second in which one was
-    -- last seen, or 0; replicas of schema 9 write 1. Without a destination as payload, a replica looks when the next
-    -- job becomes due.
+    -- 6. Wake idle replicas if the job is due before their next poll. If the notification names no destination, a
+    -- replica looks up when the next job becomes due.
     IF pg_sequence_last_value('outbox.idle') > 0 THEN
         idle := pg_sequence_last_value('outbox.idle');
-        IF NEW.destination IS NOT NULL AND (idle = 1 OR abs(idle - date_part('epoch', clock_timestamp())) < 15)
+        IF NEW.destination IS NOT NULL AND abs(idle - date_part('epoch', clock_timestamp())) < 15
            AND date_part('epoch', NEW.run_at) < date_part('epoch', clock_timestamp()) + 6 THEN
             PERFORM pg_notify('outbox', CASE WHEN NEW.run_at <= NEW.created_at THEN NEW.destination ELSE '' END);
         END IF;
@@ -336,9 +334,6 @@ $$;
 -- A SECURITY DEFINER function cannot see which role called it, so the WHEN clause, which is always true, passes that
 -- role in the setting outbox.inserter. PostgreSQL evaluates the clause as the inserting role immediately before each
 -- call, so a producer cannot forge the value.
---
--- Compatibility: the trigger and its function are named after the routing step alone, because `relay check` of earlier
--- releases looks for these names.
 CREATE TRIGGER job_route BEFORE INSERT ON outbox.job
     FOR EACH ROW
     WHEN (pg_catalog.set_config('outbox.inserter', current_user, true) IS NOT NULL)
@@ -466,8 +461,7 @@ COMMENT ON TABLE outbox.expiry IS 'When a replica checks whether a job with an e
 -- replica routes it automatically. In that case, later jobs of the same entity are deferred too, so that they stay in
 -- order.
 
--- Compatibility: this is a table and not an indexed column of outbox.job, because building an index on that table in a
--- migration would block the producers.
+-- This is a separate table for the same reasons as outbox.expiry.
 CREATE TABLE outbox.routing_failure (
     job_id     bigint NOT NULL,
     entity_key text,
@@ -574,8 +568,6 @@ COMMENT ON FUNCTION outbox.route_unrouted IS 'Sends unrouted jobs on to those wh
 --
 -- The flag is a sequence because sequences are not transactional: readers always see the current value, and nobody
 -- waits for a row lock.
---
--- Compatibility: replicas of schema version 9 write the value 1, which never expires.
 CREATE SEQUENCE outbox.idle MINVALUE 0 START 0 CACHE 1;
 
 

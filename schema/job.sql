@@ -45,10 +45,9 @@ CREATE TABLE outbox.job (
     finished_at     timestamptz,
     -- While a job is running, this column identifies the replica and the statement that claimed it.
     --
-    -- Compatibility: for a delivered job, the column is reused for the HTTP status, such as '200' (NULL if the replica
-    -- did not record it), and `run_at` is reused for the start of the last attempt. Dedicated columns would be stored
-    -- after the payload, so each delivery would write the payload to the WAL again. Reordering the columns would
-    -- rewrite the table in every installation.
+    -- For a delivered job, the column is reused for the HTTP status, such as '200' (NULL if it was not recorded), and
+    -- `run_at` is reused for the start of the last attempt. Dedicated columns would be stored after the payload, so each
+    -- delivery would write the payload to the WAL again. Reordering the columns would rewrite the table.
     locked_by       text,
 
     -- The event and its delivery options. docs/produce/contract.md describes the columns that a producer writes.
@@ -71,8 +70,8 @@ CREATE TABLE outbox.job (
     payload         json,                               -- not jsonb, which would alter the bytes that are signed
     body            bytea,
 
-    -- When a relay event reported that this dead job blocks later jobs. Compatibility: this column belongs with the
-    -- delivery state above, but PostgreSQL can only append columns. It is rarely written, so the extra WAL is small.
+    -- When a relay event reported that this dead job blocks later jobs. The column follows the payload, but it is
+    -- rarely written, so the extra WAL is small.
     reported_at     timestamptz,
 
     -- Columns for the rules that discard a job without sending it: expiry, coalescing and filters
@@ -87,7 +86,7 @@ CREATE TABLE outbox.job (
     tenant          text,
 
     -- Retry state of a failed job (docs/reference/retries.md). These columns are valid only while `attempts` > 0 and
-    -- `run_at` <= `planned_at`, because earlier releases update `attempts` and `run_at` without maintaining them.
+    -- `run_at` <= `planned_at`, because a stored job can have been rescheduled without updating them.
     planned_at      timestamptz,
     failure_since   timestamptz,
     failure_kind    text,
@@ -108,10 +107,9 @@ CREATE TABLE outbox.job (
     autovacuum_vacuum_cost_delay = 0
 );
 
--- The migrations leave compression off, because replicas before release 1.17 count compressed bytes and would fetch
--- too many payloads. `relay compression enable` changes both columns to STORAGE EXTENDED, changes the other
--- variable-length columns to STORAGE MAIN, and sets toast_tuple_target. `relay migrate` does the same for a new outbox
--- in a single-database setup.
+-- The migrations leave compression off, so that an upgrade never overrides the operator's choice. A new installation
+-- enables it afterward, as `relay compression enable` does: both columns get STORAGE EXTENDED, the other
+-- variable-length columns get STORAGE MAIN, and toast_tuple_target is set.
 ALTER TABLE outbox.job
     ALTER COLUMN payload SET STORAGE EXTERNAL,
     ALTER COLUMN body SET STORAGE EXTERNAL;
@@ -173,8 +171,7 @@ CREATE FUNCTION outbox.content_bytes(payload json, body bytea, uncompressed_byte
 -- The first IF is a fast path for the two most frequent states, `running` and `done`. It must never accept a row that
 -- the full rules reject.
 --
--- Compatibility: clients match on the constraint names in these errors, so each rule is reported as a separate
--- constraint.
+-- Clients match on the constraint names in these errors, so each rule is reported as a separate constraint.
 CREATE FUNCTION outbox.check_job(
     status text, holds_lane boolean, attempts integer, claims integer, run_at timestamptz, locked_until timestamptz,
     finished_at timestamptz, locked_by text, priority smallint, max_attempts integer, created_at timestamptz,
@@ -238,7 +235,7 @@ $$;
 
 -- The function of the trigger job_is_valid. It never runs in practice, because outbox.check_job raises its own error in
 -- the trigger's WHEN clause instead of returning false.
-CREATE FUNCTION outbox.refuse_update() RETURNS trigger
+CREATE FUNCTION outbox.reject_invalid_job() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -257,7 +254,7 @@ CREATE TRIGGER job_is_valid AFTER UPDATE ON outbox.job
         NEW.status, NEW.holds_lane, NEW.attempts, NEW.claims, NEW.run_at, NEW.locked_until, NEW.finished_at,
         NEW.locked_by, NEW.priority, NEW.max_attempts, NEW.created_at, NEW.scheduled_at, NEW.destination,
         NEW.entity_key, num_nonnulls(NEW.payload, NEW.body)))
-    EXECUTE FUNCTION outbox.refuse_update();
+    EXECUTE FUNCTION outbox.reject_invalid_job();
 
 
 -- Indexes
@@ -274,8 +271,8 @@ CREATE UNIQUE INDEX job_running ON outbox.job (destination, entity_key) WHERE st
 
 -- Finds the next job of a lane (destination and entity key), which is the one with the lowest id.
 --
--- Compatibility: the index includes running jobs. Excluding them would save some WAL, but replicas of earlier releases
--- could then not find a lane's next job.
+-- The index includes running jobs. Excluding them would save some WAL, but would require rebuilding the index, which the
+-- exported migration script cannot do without blocking producers.
 CREATE INDEX job_lane ON outbox.job (destination, entity_key, id) WHERE holds_lane AND entity_key IS NOT NULL;
 
 -- Retention and replays use this index to scan finished jobs by age.

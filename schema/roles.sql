@@ -28,8 +28,8 @@ GRANT EXECUTE ON FUNCTION outbox.check_job TO PUBLIC, outbox_producer, outbox_re
 -- The default of outbox.job.priority calls this function with the writer's privileges. It reads only a setting.
 GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 
--- Compatibility: only outbox_relay needs these two privileges, because the insert trigger is SECURITY DEFINER. The
--- wider grants are harmless, since neither object exposes sensitive data.
+-- Only outbox_relay needs these two privileges, because the insert trigger is SECURITY DEFINER. The wider
+-- grants are harmless, since neither object exposes sensitive data.
 GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 

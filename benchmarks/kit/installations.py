@@ -34,7 +34,7 @@ def make_installation(sandbox: Sandbox, dsn: str = "", *, release: str | None = 
 async def create_migrated_db(postgres: Postgres, database: str) -> str:
     """Creates and migrates a database, and returns its DSN."""
     dsn = postgres.create_database(database)
-    await migrate(dsn, compress_if_new=True)
+    await migrate(dsn)
     return dsn
 
 

@@ -117,7 +117,7 @@ def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
     binaries = postgres_versions.binaries(major)
     with one_core(), Sandbox() as sandbox, ExitStack() as stack:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
-        asyncio.run(migrate(postgres.create_database("shop"), compress_if_new=True))
+        asyncio.run(migrate(postgres.create_database("shop")))
         with psycopg.connect(postgres.dsn("shop")) as connection:
             connection.execute(_TABLE)
         writers = {}

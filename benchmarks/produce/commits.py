@@ -138,7 +138,7 @@ async def compare_notify(case: Case, *, turns: int, seconds: int = _SECONDS) -> 
     options = {"commit_delay": str(1000 * case.commit_ms), "commit_siblings": "0", "max_connections": "300"}
     with new_sandbox() as sandbox, Postgres(sandbox, options=options, tcp=True) as postgres, receiver(0) as url:
         template = postgres.create_database("empty")
-        await migrate(template, endpoints=case.script == "tenant", compress_if_new=True)
+        await migrate(template, endpoints=case.script == "tenant")
         await run(template, _ORDERS)
         script = sandbox.path / "script.sql"
         script.write_text(f"{_SCRIPTS[case.script]}\n\\sleep {case.pause_ms} ms\n")

@@ -139,7 +139,7 @@ async def template(
 ) -> Template:
     """Migrates a database, and seeds it with endpoints at these receivers."""
     dsn = postgres.create_database(name)
-    await migrate(dsn, endpoints=True, compress_if_new=True)
+    await migrate(dsn, endpoints=True)
     seeded = Template(sandbox, postgres, name, population, served)
     async with seeded.installation(dsn, free_port()) as installation, connected(dsn) as connection:
         await installation.succeed("sync")

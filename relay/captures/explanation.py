@@ -141,8 +141,8 @@ def catalog_warnings(table: str, warnings: CaptureWarnings) -> Iterator[CaptureP
         yield _problem("unsorted_key", "warning", cause, Message(statement))
     if table in warnings.untracked:
         cause = (
-            f"a TRUNCATE of {table} would not be reported, because its capture predates release 1.14 or its trigger "
-            "outbox_capture_truncate does not fire"
+            f"a TRUNCATE of {table} would not be reported, because its trigger outbox_capture_truncate is missing or "
+            "does not fire"
         )
         yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
     elif warnings.untracked:

@@ -10,11 +10,6 @@ from relay.cli.runner import async_command, load_settings, open_database
 from relay.config import Settings
 from relay.operator.compression import change_compression, read_compression, tuning_advice
 
-_ROLLBACK_NOTICE = (
-    "any jobs that are already compressed stay compressed; to roll back to 1.16 or earlier, first wait until they are "
-    "finished (docs/deploy/upgrading.md)"
-)
-
 
 @click.command()
 @click.argument("action", type=click.Choice(["enable", "disable"]), required=False)
@@ -27,8 +22,8 @@ async def compression(context: click.Context, *, action: str | None, as_json: bo
     uses the default_toast_compression of the producer's session. It applies to new jobs, and no rows are rewritten.
 
     To change the setting, connect as the owner of the outbox schema. Inserts can be blocked for up to 0.4 s at a time
-    while the command waits for its lock. Enabling fails with exit code 5 if a replica before release 1.17 is running.
-    With multiple databases, the command applies to all of them unless you pass --database.
+    while the command waits for its lock. With multiple databases, the command applies to all of them unless
+    you pass --database.
 
     \b
     Example: relay compression
@@ -45,7 +40,5 @@ async def compression(context: click.Context, *, action: str | None, as_json: bo
         output.print_result(state, state.summary, json=as_json)
         if advice:
             print_notice(advice)
-        if action == "disable":
-            print_notice(_ROLLBACK_NOTICE)
 
     return await run_on_all(context, load_settings(context), work)

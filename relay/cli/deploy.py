@@ -92,7 +92,6 @@ async def _migrate(settings: Settings, *, roles: bool | None) -> None:
         settings.database.current_dsn(),
         endpoints=settings.endpoints.is_present,
         roles=roles,
-        compress_if_new=not settings.databases.is_present,
         connect_timeout_s=settings.database.connect_timeout_s,
         report=lambda text: print_text("\n".join(map(printable, text.split("\n")))),
         warn=_warn,

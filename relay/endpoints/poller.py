@@ -56,7 +56,7 @@ class Claims(Protocol):
 
 
 class EndpointPoller:
-    """The "endpoint_scout" loop: finds endpoints with due jobs, loads them into `cache`, and requests claims for them.
+    """The "endpoint_poll" loop: finds endpoints with due jobs, loads them into `cache`, and requests claims for them.
 
     `seal` encrypts the credentials of endpoints that were written in SQL. `on_maintenance` is called when an endpoint
     has a maintenance task. `congested` returns whether requests are queued to open a connection. `in_mass_failure`

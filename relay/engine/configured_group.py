@@ -103,14 +103,7 @@ class ConfiguredGroup:
             fingerprint_after_s=fingerprint_after_s,
         )
         watermark_poll = WatermarkPoll(engine.database, engine.destinations)
-        on_retries_found = engine.retries.on_retries_found
-        poller = Poller(
-            store,
-            policy,
-            watermark_poll=watermark_poll,
-            unremovable_rows=unremovable_rows,
-            on_retries_found=on_retries_found,
-        )
+        poller = Poller(store, policy, watermark_poll=watermark_poll, unremovable_rows=unremovable_rows)
         loops.add(LoopName.CLAIM, engine.make_claim_step(policy, dispatcher.payloads))
         loops.add(LoopName.POLL, poller.step)
         loops.add(

@@ -47,7 +47,7 @@ async def prune_jobs(
 
 
 async def record_earlier_pruning(database: Database, age_s: float) -> None:
-    """Records that earlier releases may have deleted the endpoints' jobs that are older than `age_s`."""
+    """Records that the endpoints' jobs that are older than `age_s` may have been deleted without a record."""
     await database.transact(("record_earlier_pruning", {"age_s": float(age_s)}))
 
 

@@ -1,6 +1,6 @@
--- Releases before schema 72 delete the endpoints' delivered jobs without recording it in outbox.pruned_history, and may
--- keep running after that migration. Assumes that they have deleted every job that is older than `age_s`. Does nothing
--- if no endpoint predates the migration, or once the recorded history covers all endpoints that do.
+-- outbox.pruned_history does not cover the deletions before migration 72, which created it. Assumes that every job of an
+-- endpoint that is older than `age_s` was deleted. Does nothing if no endpoint predates the migration, or once the
+-- recorded history covers all endpoints that do.
 --
 -- locks   the row of outbox.pruned_history.
 -- index   migration_pkey. Scans outbox.endpoint, so a replica runs this statement only once.

@@ -86,12 +86,11 @@ class FirstDue(NamedTuple):
 class PollResult(NamedTuple):
     """The result of a poll: the destinations and priorities with due jobs, and the seconds until the next job is due.
 
-    `next_due_s` is infinite if no job is scheduled. `retrying` lists the destinations that have retries, due or not.
+    `next_due_s` is infinite if no job is scheduled.
     """
 
     first_due: list[FirstDue]
     next_due_s: float
-    retrying: set[str]
 
 
 @dataclass(frozen=True, slots=True)

@@ -210,7 +210,7 @@ class RequestTemplate:
 
     @property
     def has_when_or_query(self) -> bool:
-        """Whether this entry uses `when` or `query`, which releases before 1.14 cannot load."""
+        """Whether this entry uses `when` or `query`."""
         return self.when is not None or "?" in self.path
 
     @property

@@ -18,7 +18,7 @@ BREAKER_STATUSES: tuple[BreakerStatus, ...] = ("closed", "half_open", "open", "h
 
 
 class PublishedError(NamedTuple):
-    """A failed attempt. `trace_id` is None if it was not traced. Releases before 1.9 do not report `job_id`."""
+    """A failed attempt. `trace_id` is None if it was not traced."""
 
     at_epoch_s: float
     error_class: str
@@ -51,8 +51,7 @@ class DestinationState:
     limited: bool = False
     #: The limit that makes due jobs wait, unless that limit is `max_in_flight`.
     limit: LimitKind | None = None
-    #: The local resource that the replica has run out of. This is separate from `limit` because the CLI of older
-    #: releases fails on an unknown `limit` value.
+    #: The local resource that the replica has run out of.
     short_of: LimitKind | None = None
     error: PublishedError | None = None
     #: The circuit breaker's probe count and the adaptive concurrency limit; see `relay.model.flow.FlowState`. Both are
@@ -62,7 +61,7 @@ class DestinationState:
 
     @classmethod
     def from_json(cls, stored: Mapping[str, Any]) -> Self:
-        """Parses the stored JSON, which may come from an older or newer release."""
+        """Parses the stored JSON, which may come from another release during a rolling upgrade."""
         values = {field.name: stored[field.name] for field in fields(cls) if stored.get(field.name) is not None}
         if "learned" in values:
             values["learned"] = LearnedLimits(**values["learned"])

@@ -1,7 +1,7 @@
 """Codes for endpoint errors, which the portal uses to choose its messages.
 
-The database stores these errors only as text, some of it written by older releases. This module therefore both formats
-and parses the part of a message that identifies the error. That part must never change.
+The database stores these errors only as text. This module therefore both formats and parses the part of a message that
+identifies the error. That part must never change, because stored rows contain it.
 """
 
 import enum

@@ -8,10 +8,10 @@ class LoopName(enum.StrEnum):
 
     # Delivery engine
     CLAIM = enum.auto()
-    POLL = "scout"
-    POLL_RECENT = "glance"
+    POLL = enum.auto()
+    POLL_RECENT = enum.auto()
     FLAG = enum.auto()
-    HEARTBEAT = "beat"
+    HEARTBEAT = enum.auto()
     SETTLE = enum.auto()
     RENEW = enum.auto()
     SUPERSEDE = enum.auto()
@@ -19,7 +19,7 @@ class LoopName(enum.StrEnum):
 
     # Maintenance
     RECLAIM = enum.auto()
-    REPAIR = "heal"
+    REPAIR = enum.auto()
     EXPIRE = enum.auto()
     SCAN = enum.auto()
     ROUTE = enum.auto()
@@ -30,8 +30,8 @@ class LoopName(enum.StrEnum):
 
     # Tenant endpoints (only if the `endpoints` section is configured)
     ENDPOINT_CLAIM = enum.auto()
-    ENDPOINT_POLL = "endpoint_scout"
-    ENDPOINT_REPAIR = "endpoint_heal"
+    ENDPOINT_POLL = enum.auto()
+    ENDPOINT_REPAIR = enum.auto()
     ENDPOINT_CHORES = enum.auto()
     ENDPOINT_LAPSE = enum.auto()
     ENDPOINT_ERASURE = enum.auto()

@@ -9,12 +9,7 @@ from relay.database.schema.preflight import preflight
 from relay.database.schema.storage import set_compression
 from relay.errors import RelayError
 from relay.operator.check_result import CheckResult
-from relay.operator.destinations.registry import Destinations
 from relay.text.commands import shell_quote
-from relay.text.counts import join_names
-
-# The first release whose byte budgets count uncompressed bytes.
-_UNCOMPRESSED_SIZES_SINCE = (1, 17)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +34,7 @@ async def read_compression(database: Database) -> Compression:
 
 
 async def tuning_advice(database: Database) -> str | None:
-    """Returns advice if release 1.17 or 1.18 enabled compression, which left compressed payloads in their rows."""
+    """Returns advice if compression is enabled without the table settings that move payloads out of their rows."""
     [row] = await database.fetch("compression_enabled", {})
     if row.is_enabled and not row.is_tuned:
         return "run `relay compression enable` again to make most searches and retries of large jobs cheaper"
@@ -47,17 +42,11 @@ async def tuning_advice(database: Database) -> str | None:
 
 
 async def change_compression(database: Database, section: DatabaseSection, *, enabled: bool) -> Compression:
-    """Enables or disables compression. Raises RelayError if the user is not the owner, or a replica is too old."""
+    """Enables or disables compression. Raises RelayError if the user is not the owner."""
     [row] = await database.fetch("compression_enabled", {})
     current = Compression(row.is_enabled, row.algorithm)
-    # Releases 1.17 and 1.18 neither apply nor remove the table's other settings.
     if current.enabled == enabled and row.is_tuned == enabled:
         return current
-    if enabled and not current.enabled and (older := await _older_replicas(database)):
-        raise RelayError(
-            f"nothing was changed: replicas before release 1.17 are running or visiting ({join_names(older)}), and "
-            "could run out of memory on compressed payloads; upgrade all replicas first"
-        )
     async with connect_migrator(section.current_dsn(), section.connect_timeout_s) as worker:
         async with worker.transaction() as connection:
             state = await preflight(connection)
@@ -70,23 +59,11 @@ async def change_compression(database: Database, section: DatabaseSection, *, en
     return replace(current, enabled=enabled)
 
 
-async def check_compression(database: Database) -> list[CheckResult]:
-    """Returns the line of `relay check` about compression. There is none while a rollout prevents enabling it."""
-    current, older = await read_compression(database), await _older_replicas(database)
-    if current.enabled and older:
-        message = (
-            f"replicas before release 1.17 ({join_names(older)}) could run out of memory on compressed payloads: "
-            "upgrade them, or run `relay compression disable`"
-        )
-        return [CheckResult("compression", "warning", message)]
-    if older:
-        return []
+async def check_compression(database: Database) -> CheckResult:
+    """Returns the line of `relay check` about compression."""
+    current = await read_compression(database)
     if current.enabled:
         advice = await tuning_advice(database)
     else:
         advice = "if they exceed 2 kB, `relay compression enable` saves disk space and WAL"
-    return [CheckResult("compression", "ok", f"{current.summary}; {advice}" if advice else current.summary)]
-
-
-async def _older_replicas(database: Database) -> list[str]:
-    return await Destinations(database).replicas_older_than(_UNCOMPRESSED_SIZES_SINCE)
+    return CheckResult("compression", "ok", f"{current.summary}; {advice}" if advice else current.summary)

@@ -52,7 +52,7 @@ class Gauge(NamedTuple):
 
     @property
     def holder(self) -> str:
-        """The `holder` label of `relay.vacuum.holder`. Stored in `reason`, as older replicas read only four fields."""
+        """The `holder` label of `relay.vacuum.holder`, which is stored in the `reason` field."""
         return self.reason
 
     @property

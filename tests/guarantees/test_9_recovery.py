@@ -5,7 +5,6 @@ listed in docs/reference/retries.md. tests/system/runtime/test_retries.py tests 
 tests/unit/engine/test_recoveries.py tests the time limits.
 """
 
-import asyncio
 from collections import Counter
 
 from aiohttp import web
@@ -14,26 +13,10 @@ from tests.support import oracle
 from tests.support.modes import Mode, modes
 from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept, status
-from tests.support.retries import insert_planned, insert_waiting
-
+from tests.support.retries import insert_planned
 
 # Some modes are excluded: an idle endpoint waits for its next retry or a new job, and these jobs do not wake a sleeping
 # database.
-@modes("single", without=["endpoint", "sleeping", "run"])
-async def test_jobs_left_in_a_one_hour_backoff_by_an_earlier_release_are_delivered_early(
-    mode: Mode, connection: Connection, receiver: Receiver
-) -> None:
-    await mode.configure("shop")
-    committed = []
-    for lane in (f"order-{number}" for number in range(30)):
-        committed += await insert_waiting(connection, status=401, lane=lane)
-        committed += await mode.insert("shop", 2, entity_key=lane)
-
-    await asyncio.gather(mode.start("one"), mode.start("two"))
-    await mode.delivered()
-
-    assert oracle.find_violations(oracle.from_arrivals(receiver.arrivals), committed) == []
-    assert len(receiver.arrivals) == len(committed)
 
 
 @modes("single", "endpoint")

@@ -35,7 +35,10 @@ RELEASES = {
     "fe3902e5": 70,
     "b00b9494": 72,
     "81e1e7b0": 75,
+    "559fca45": 76,
 }
+#: The only release whose replicas can keep running during an upgrade.
+PREVIOUS = list(RELEASES)[-1]
 #: The releases whose schema is older than the current one.
 OLDER = {commit: schema for commit, schema in RELEASES.items() if schema < len(load_migrations())}
 

@@ -70,7 +70,6 @@ async def migrate(
     *,
     endpoints: bool = False,
     roles: bool | None = None,
-    compress_if_new: bool = False,
     skip_if_ready: bool = False,
     retry_locks: bool = True,
     report: Callable[[str], None] = lambda _: None,
@@ -87,8 +86,7 @@ async def migrate(
     A new installation uses the relay's roles if they exist or can be created, unless `roles` is False. An existing
     installation without roles gets them only if `roles` is True.
 
-    If `compress_if_new` is true, a new installation stores large payloads compressed. Pass it only if no older replica
-    can use the new outbox. With multiple databases, older replicas could already be waiting to serve it.
+    A new installation stores large payloads compressed. An existing installation keeps its setting.
 
     Any number of processes may call this concurrently. Only one applies the migrations, while it holds an advisory lock
     on a second connection. If `skip_if_ready` is true, the call does not wait for that lock, or stops waiting, once it
@@ -124,7 +122,8 @@ async def migrate(
                 async with worker.transaction() as connection:
                     is_new = not (await preflight(connection)).tables
                 applied = await upgrade()
-                if compress_if_new and is_new:
+                # A partial schema lacks some of the columns that the statement changes.
+                if is_new and migrations == known_migrations():
                     await set_compression(worker, enabled=True)
                 return applied
     report("nothing to do")

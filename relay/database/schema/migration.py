@@ -45,7 +45,7 @@ class SchemaComparison:
 def load_migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
     """Returns this version's migrations, ordered by number.
 
-    Raises SchemaError if the name or header of a file breaks the rules in RECIPES.md.
+    Raises SchemaError if the name or header of a file breaks the rules in docs/development.md.
     """
     folder = folder or _folder()
     files = sorted((f for f in folder.iterdir() if f.name.endswith(".sql")), key=lambda f: f.name)

@@ -213,6 +213,8 @@ def script_parts(after: int, *, one_login: bool) -> list[bytes]:
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
         if after:
             parts += _terminate(statements_after(migration, one_login=one_login))
+    if not after:
+        parts += _terminate([SQL["compression_enable"]])
     return parts + _terminate([_BECOME_LOGIN])
 
 

@@ -1,6 +1,6 @@
 -- The poll query. Returns the first due row of each range of job_due, where a range is one destination, one priority,
 -- and either first attempts or retries. Paused destinations and endpoints are omitted. A final summary row contains the
--- seconds until the next job becomes due, and the destinations that have retries.
+-- seconds until the next job becomes due.
 --
 -- This is a loose index scan. It costs one index lookup per range with pending rows, regardless of the number of other
 -- destinations, and skips all endpoints in one lookup. It reads only the first row of each range. If that row is due,
@@ -43,11 +43,10 @@ first AS MATERIALIZED (
      WHERE NOT starts_with(f.destination, 'ep.')
        AND NOT EXISTS (SELECT FROM outbox.destination d WHERE d.name = f.destination AND d.paused_at IS NOT NULL)
 )
-SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s, NULL::text[] AS retrying
+SELECT f.destination, f.priority, f.retries, f.run_at, f.id, NULL::float8 AS next_due_s
   FROM first f
  WHERE f.run_at <= now() AND f.destination NOT IN (SELECT unnest(%(known)s::text[]))
  UNION ALL
-SELECT NULL, NULL, NULL, NULL, NULL, extract(epoch FROM min(f.run_at) FILTER (WHERE f.run_at > now()) - now())::float8,
-       array_agg(f.destination) FILTER (WHERE f.retries)
+SELECT NULL, NULL, NULL, NULL, NULL, extract(epoch FROM min(f.run_at) FILTER (WHERE f.run_at > now()) - now())::float8
   FROM first f
  ORDER BY destination, priority, retries

@@ -104,15 +104,14 @@ class WatermarkPoll:
         )
         unpaused = [pending for pending in found if not pending.paused]
         next_due_s = min((pending.due_in_s for pending in unpaused if pending.due_in_s > 0), default=math.inf)
-        retrying = {pending.row.destination for pending in unpaused if pending.row.retries}
-        return PollResult([pending.row for pending in unpaused if pending.due_in_s <= 0], next_due_s, retrying)
+        return PollResult([pending.row for pending in unpaused if pending.due_in_s <= 0], next_due_s)
 
 
 class Poller:
-    """The poll loop, named "scout". It polls for due jobs when the policy allows, and reports them to the policy.
+    """The "poll" loop, which polls for due jobs when the policy allows, and reports them to the policy.
 
     `unremovable_rows` returns the number of dead tuples that vacuum cannot remove. If there are many, the poller uses
-    `watermark_poll`. `on_retries_found` is called after each poll with the destinations that have pending retries.
+    `watermark_poll`.
     """
 
     def __init__(
@@ -122,9 +121,7 @@ class Poller:
         *,
         watermark_poll: WatermarkPoll,
         unremovable_rows: Callable[[], float | None],
-        on_retries_found: Callable[[set[str]], None] = lambda _names: None,
     ) -> None:
-        self._on_retries_found = on_retries_found
         self._store = store
         self._policy = policy
         self._watermark_poll = watermark_poll
@@ -136,11 +133,10 @@ class Poller:
             return wait_s
         began_s, use_watermark = time.monotonic(), self._watermark_poll.is_worthwhile(self._unremovable_rows() or 0.0)
         if use_watermark:
-            first_due, next_due_s, retrying = await self._watermark_poll.first_due()
+            first_due, next_due_s = await self._watermark_poll.first_due()
         else:
-            first_due, next_due_s, retrying = await self._store.first_due(self._policy.known_backlogs())
+            first_due, next_due_s = await self._store.first_due(self._policy.known_backlogs())
         took_s = time.monotonic() - began_s
-        self._on_retries_found(retrying)
         return self._policy.on_polled(first_due, next_due_s=next_due_s, took_s=took_s, used_watermark=use_watermark)
 
 
@@ -151,7 +147,7 @@ _MASS_FAILURE_CHECK_S = 0.5
 
 
 class RecentPoller:
-    """The loop named "glance", which polls only the newest rows of the job table.
+    """The "poll_recent" loop, which polls only the newest rows of the job table.
 
     `Poller` does one index lookup per destination with a backlog, so with thousands of backlogs it runs only about once
     a second. This cheaper poll keeps latency low in that case. It runs only while many destinations are failing

@@ -168,7 +168,7 @@ def _parse_fast_claim(
 
 
 def _parse_poll(rows: Sequence[Row]) -> PollResult:
-    """Converts the result of first_due.sql. The last row is a summary with the next due time and the retries."""
+    """Converts the result of first_due.sql. The last row is a summary with the next due time."""
     *due, last = rows
     found = [FirstDue(row.destination, row.priority, row.retries, Cursor(row.run_at, row.id - 1)) for row in due]
-    return PollResult(found, math.inf if last.next_due_s is None else last.next_due_s, set(last.retrying or ()))
+    return PollResult(found, math.inf if last.next_due_s is None else last.next_due_s)

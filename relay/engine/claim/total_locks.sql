@@ -5,8 +5,7 @@
 -- started by the lock's previous owner.
 --
 -- locks   Each destination's row in outbox.mutex, SKIP LOCKED. A claim waits only while another claim is inserting that
---         row for the first time. Compatibility: replicas before schema 45 use an advisory lock instead, so this
---         statement takes the advisory lock too.
+--         row for the first time.
 -- index   mutex_pkey.
 -- order   New rows are inserted in name order, so that two claims cannot deadlock.
 -- commit  Asynchronous, unless claim.sql starts a job later in the transaction.
@@ -21,14 +20,11 @@ inserted AS (
      ORDER BY n.name
         ON CONFLICT DO NOTHING
     RETURNING name
-),
-locked AS MATERIALIZED (
-    SELECT i.name FROM inserted i
-     UNION ALL
-    SELECT l.name
-      FROM named n
-     CROSS JOIN LATERAL (
-           SELECT m.name FROM outbox.mutex m WHERE m.kind = 'destination' AND m.name = n.name FOR UPDATE SKIP LOCKED
-           ) l
 )
-SELECT l.name FROM locked l WHERE outbox.try_lock(hashtextextended(l.name, 7236828794))
+SELECT i.name FROM inserted i
+ UNION ALL
+SELECT l.name
+  FROM named n
+ CROSS JOIN LATERAL (
+       SELECT m.name FROM outbox.mutex m WHERE m.kind = 'destination' AND m.name = n.name FOR UPDATE SKIP LOCKED
+       ) l

@@ -6,8 +6,8 @@
 -- - Refreshes the idle flag (idle.sql) if the parameter `idle` is true.
 -- - Stores the parameter `fingerprints`, unless it is null, which means unchanged.
 -- - Resets any `seen_at` that is more than `alive` in the future because the clock was set back, so that a killed
---   replica expires on time for every reader, including outbox.longest_wait_s() and earlier releases. Such replicas
---   still count as live here, or the replicas' shares of a rate limit could add up to more than the limit.
+--   replica expires on time for every reader, including outbox.longest_wait_s(). Such replicas still count as live
+--   here, or the replicas' shares of a rate limit could add up to more than the limit.
 --
 -- Columns that describe each replica:
 -- - `has_seen_us`: whether that replica has read this replica's row. See relay/engine/flow/fleet_rate_limit.py.
@@ -65,9 +65,7 @@ recorded AS (
 ),
 flag AS MATERIALIZED (
     -- The final SELECT references this CTE, because an unreferenced SELECT is not executed.
-    -- Compatibility: a replica on schema 9 leaves the flag at 1, which would never expire, so that value is reset.
-    SELECT setval('outbox.idle', CASE WHEN %(idle)s::boolean THEN extract(epoch FROM clock_timestamp())::bigint ELSE 0 END) AS value
-     WHERE %(idle)s::boolean OR pg_sequence_last_value('outbox.idle') = 1
+    SELECT setval('outbox.idle', extract(epoch FROM clock_timestamp())::bigint) AS value WHERE %(idle)s::boolean
 ),
 fence AS MATERIALIZED (
     SELECT \ir read_only_default.sql

@@ -19,10 +19,9 @@ WITH expired AS (
                          FROM jsonb_each(r.state) s
                         WHERE s.value ->> 'breaker' = 'held' AND (s.value ->> 'until')::float8 > date_part('epoch', now()))
 )
-INSERT INTO outbox.replica AS r (name, version, started_at, destinations, rate_totals, state, knows_rules,
-                                 knows_endpoints, knows_planned)
+INSERT INTO outbox.replica AS r (name, version, started_at, destinations, rate_totals, state)
 VALUES (%(name)s, %(version)s, now() - %(running_s)s::float8 * interval '1 s', %(destinations)s::text[], %(rate_totals)s,
-        %(state)s, true, true, true)
+        %(state)s)
     ON CONFLICT (name) DO UPDATE
        SET seen_at = now(), joined_at = NULL, destinations = excluded.destinations, rate_totals = excluded.rate_totals,
            state = excluded.state

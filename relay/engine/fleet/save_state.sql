@@ -8,7 +8,6 @@
 --
 -- locks   the row.
 -- index   replica_pkey.
-INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state, knows_rules, knows_endpoints,
-                            knows_planned)
-VALUES (%(name)s, %(version)s, now(), now() - 2 * %(alive)s::interval, '{}', %(state)s, true, true, true)
+INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, state)
+VALUES (%(name)s, %(version)s, now(), now() - 2 * %(alive)s::interval, '{}', %(state)s)
     ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at, destinations = excluded.destinations, state = excluded.state

@@ -7,7 +7,7 @@
 --
 -- An early try (an extra retry before the planned attempt) does not count toward `max_attempts` and never makes a job
 -- dead. If the leases of two consecutive early tries expire, the job may be crashing replicas, so it waits for its
--- planned attempt. Compatibility: in releases 1.9 to 1.11, an early try has a `run_at` in the future, which is kept.
+-- planned attempt.
 --
 -- The settings passed for the destination `ep.` apply to all endpoints, whether or not a replica has cached them. The
 -- exception is `on_dead`, which is read from each endpoint's row.
@@ -36,7 +36,7 @@ expired AS MATERIALIZED (
       FROM unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[]) AS s (id, claims, locked_by)
      CROSS JOIN LATERAL (
            SELECT k.id, k.locked_by, k.attempts, k.max_attempts, k.destination, k.entity_key, k.redrive,
-                  k.attempts > 1 AND (k.run_at < k.planned_at OR k.run_at > now()) IS TRUE AS early
+                  k.attempts > 1 AND (k.run_at < k.planned_at) IS TRUE AS early
              FROM outbox.job k
             WHERE k.id = s.id AND k.claims = s.claims AND k.locked_by = s.locked_by AND k.locked_until < now()
               FOR UPDATE SKIP LOCKED
@@ -48,8 +48,7 @@ reclaimed AS (
        SET status = CASE WHEN e.spent THEN 'dead' ELSE 'pending' END,
            run_at = CASE WHEN e.spent THEN j.run_at
                          WHEN NOT e.early THEN now()
-                         ELSE greatest(now(), j.run_at,
-                                       CASE WHEN j.failure_kind = 'lease_expired' THEN j.planned_at END) END,
+                         ELSE greatest(now(), CASE WHEN j.failure_kind = 'lease_expired' THEN j.planned_at END) END,
            planned_at = CASE WHEN j.run_at <= j.planned_at THEN greatest(now(), j.planned_at) END,
            failure_kind = CASE WHEN e.early THEN 'lease_expired' ELSE j.failure_kind END,
            attempts = j.attempts - e.early::integer,

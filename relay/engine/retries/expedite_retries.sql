@@ -8,20 +8,18 @@
 -- No job becomes due before its `not_before`. With `immediate_only`, a job that cannot be made due within 1 s is
 -- skipped.
 --
--- A retry scheduled by an older release matches every maximum age, because its row does not record how it failed. It
--- becomes due no sooner than `unknown_s` after its last failure. It is skipped if its last request may have been
--- aborted, which records no failure.
+-- A retry whose row does not record how it failed (`is_known` is false) matches every maximum age. It becomes due no
+-- sooner than `unknown_s` after its last failure. It is skipped if its last request may have been aborted, which
+-- records no failure.
 --
 -- Returns one row: the number of expedited `jobs`, and the cursor for the next page, if any. If `max_due` retries are
--- due, the page ends early and `is_full` is true. If a replica of an older release serves the destination, `is_older`
--- is true and nothing is changed, because that replica would count early tries as attempts.
+-- due, the page ends early and `is_full` is true.
 --
 -- locks   the rows that change, SKIP LOCKED; their state is rechecked under the lock.
 -- index   job_due, two ranges per priority; attempt_pkey; job_pkey.
 -- order   priority, run_at, id.
 WITH capacity AS MATERIALIZED (
-    SELECT outbox.has_older_replica(%(destination)s::text, %(alive)s::interval) AS is_older,
-           greatest(0, %(max_due)s::integer - count(*)) AS jobs
+    SELECT greatest(0, %(max_due)s::integer - count(*)) AS jobs
       FROM unnest('{0,1,2,3}'::smallint[]) AS p (priority)
      CROSS JOIN LATERAL (
            SELECT
@@ -47,7 +45,6 @@ page AS MATERIALIZED (
             ORDER BY k.run_at, k.id
             LIMIT %(batch_size)s::integer
            ) j
-     WHERE NOT (SELECT r.is_older FROM capacity r)
      ORDER BY j.priority, j.run_at, j.id
      LIMIT %(batch_size)s::integer
 ),
@@ -90,8 +87,8 @@ moved AS (
             WHERE r.fits))
     RETURNING j.id
 )
-SELECT r.is_older, (SELECT count(*) FROM moved) AS jobs, next.*
-  FROM capacity r
+SELECT total.jobs, next.*
+  FROM (SELECT count(*) AS jobs FROM moved) total
   LEFT JOIN ((SELECT true AS is_full, m.priority, m.run_at, m.id - 1 AS id
                 FROM reached m WHERE NOT m.fits ORDER BY m.priority, m.run_at, m.id LIMIT 1)
               UNION ALL

@@ -1,15 +1,14 @@
 """Schedules early tries (uncounted retries) for one database, and runs the "recover" loop that expedites retries.
 
 early_tries.py decides when a failed job is tried again, and recovery.py decides which retries to *expedite* (make due)
-after a receiver recovers. A *legacy retry* is a retry scheduled by a release older than 1.12, which did not record how
-the job failed.
+after a receiver recovers.
 """
 
 import asyncio
 import math
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from relay.database.connection.pool import Database
@@ -21,15 +20,11 @@ from relay.engine.retries.recent import RECENT_WINDOW_S, OutcomeTracker
 from relay.engine.retries.recovery import ANY_KIND, MAX_DUE_RETRIES, MIN_OUTAGE_S, Outage, RecoveryScan, RetryCursor
 from relay.model.delivery import Job, RecentResults, Settlement
 from relay.model.destination import Destination
-from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.rules.backoff import MIN_EARLY_DELAY_S, MIN_TIMEOUT_DELAY_S
 from relay.rules.token_bucket import TokenBucket
 
 _PAGE_SIZE, _MAX_DESTINATIONS_PER_STEP = 1_000, 20
 _PAGE_INTERVAL_S = 0.05
-# Releases before 1.12 did not record how a job failed. Initially, only this many of their retries are made due. The
-# rest are made due when one of those succeeds.
-_MAX_LEGACY_RETRIES = 15
 _PRUNE_INTERVAL_S = 600.0
 
 
@@ -99,8 +94,6 @@ class RetryScheduler:
         self._wake_loop = wake_loop
         self._on_due = on_due
         self._recoveries = defaultdict[str, RecoveryScan](RecoveryScan)
-        # Per destination: when to check for retries scheduled by an older release, or infinity once that is done.
-        self._legacy_check_s: dict[str, float] = {}
 
     def recent_results(self, job: Job) -> RecentResults:
         """Returns the recent results of the other jobs for this job's destination."""
@@ -153,7 +146,7 @@ class RetryScheduler:
         if name in self._history.recent:
             self._history.recent[name].record(settlement, now_s)
         if retry_state is None or retry_state.kind is None:
-            self._request_scan(name, ANY_KIND, 0.0)  # matches only retries scheduled by an older release
+            self._request_scan(name, ANY_KIND, 0.0)  # matches only other retries without a recorded failure
         elif retry_state.is_expedited or now_s - retry_state.since_s >= MIN_OUTAGE_S:
             self._request_scan(name, retry_state.kind, now_s - retry_state.since_s)
 
@@ -165,39 +158,25 @@ class RetryScheduler:
         self._recoveries[name].on_recovered(kind, failing_s)
         self._wake_loop()
 
-    def on_retries_found(self, retrying: Iterable[str]) -> None:
-        """Schedules a one-time check of the destinations in `retrying` for retries scheduled by an older release."""
-        if new := [name for name in retrying if name not in self._legacy_check_s]:
-            self._legacy_check_s |= dict.fromkeys(new, -math.inf)
-            self._wake_loop()
-
     @property
     def is_busy(self) -> bool:
         """Whether `step` has work to do now, which keeps the database from sleeping."""
         return self._next_step_s() <= time.monotonic()
 
     def _next_step_s(self) -> float:
-        return min(
-            [math.inf, *self._legacy_check_s.values(), *(scan.next_page_s for scan in self._recoveries.values())]
-        )
+        return min((scan.next_page_s for scan in self._recoveries.values()), default=math.inf)
 
     async def step(self) -> float:
         """Scans one page of retries per due destination, up to a limit. Returns the seconds until the next step."""
         now_s = time.monotonic()
-        legacy_checks = [name for name, at_s in self._legacy_check_s.items() if at_s <= now_s][
-            :_MAX_DESTINATIONS_PER_STEP
-        ]
         recovering = [name for name, scan in self._recoveries.items() if scan.next_page_s <= now_s][
             :_MAX_DESTINATIONS_PER_STEP
         ]
-        for name in legacy_checks:
-            row = await self._expedite(name, {}, RetryCursor(), max_due=1 if self._can_sleep else _MAX_LEGACY_RETRIES)
-            self._legacy_check_s[name] = now_s + HEARTBEAT_TTL_S if row and row.is_older else math.inf
         for name in recovering:
             # Move the destination to the end of the dictionary, so that destinations are scanned round-robin.
             recovery = self._recoveries[name] = self._recoveries.pop(name)
             position = recovery.begin_page(time.monotonic())
-            row = await self._expedite(name, recovery.max_ages_s, position, max_due=MAX_DUE_RETRIES)
+            row = await self._expedite(name, recovery.max_ages_s, position)
             next_position = row.into(RetryCursor) if row and row.id is not None else None
             recovery.end_page(next_position, is_full=bool(row and row.is_full))
         for name in [name for name, scan in self._recoveries.items() if scan.is_expired(now_s)]:
@@ -208,15 +187,13 @@ class RetryScheduler:
             await asyncio.sleep(_PAGE_INTERVAL_S)
         return max(0.0, self._next_step_s() - time.monotonic())
 
-    async def _expedite(
-        self, name: str, max_ages_s: Mapping[str, float], after: RetryCursor, *, max_due: int
-    ) -> Row | None:
+    async def _expedite(self, name: str, max_ages_s: Mapping[str, float], after: RetryCursor) -> Row | None:
         """Runs expedite_retries.sql. Returns None if the destination is not served or has early tries disabled."""
         destination = self._get_destination(name)
         if destination is None or not destination.retry.early:
             return None
         parameters = expedite_parameters(
-            name, destination, max_ages_s, after, max_due=max_due, immediate_only=self._can_sleep
+            name, destination, max_ages_s, after, max_due=MAX_DUE_RETRIES, immediate_only=self._can_sleep
         )
         [[row]] = await self._database.transact(("expedite_retries", parameters))
         if row.jobs:

@@ -17,28 +17,21 @@ from relay.text.times import EARLIEST
 
 #: A watermark lists the ids of the unfinished jobs only if there are fewer than this.
 MAX_UNFINISHED = 20_000
-# Compatibility: replicas up to 1.12 assume that `ids` covers all destinations. A watermark that excludes some
-# destinations therefore stores its ids under this key, which makes those replicas fall back to index scans.
-_PARTIAL_IDS_KEY = "some_ids"
 
 
 def serialize(watermark: Watermark | None) -> object:
     """Converts a watermark to a query parameter for the JSON column `mark` of outbox.sample."""
     if watermark is None:
         return None
-    keys = {field.name: getattr(watermark, field.name) for field in fields(Watermark)}
-    return as_jsonb({**keys, "ids": None, _PARTIAL_IDS_KEY: watermark.ids} if watermark.left_out else keys)
+    return as_jsonb({field.name: getattr(watermark, field.name) for field in fields(Watermark)})
 
 
 def deserialize(column: Mapping[str, Any] | None) -> Watermark | None:
     """Parses the JSON column `mark` of outbox.sample. Ignores unknown keys, which a later release may add."""
     if not column:
         return None
-    ids = column.get(_PARTIAL_IDS_KEY, column["ids"])
-    # Compatibility: replicas up to 1.12 truncate the list at the maximum, so a list of that length is incomplete.
-    usable = ids if ids is not None and len(ids) < MAX_UNFINISHED else None
     return Watermark(
-        column["at_s"], column["era"], column["position"], column["open"], usable, column.get("left_out", ())
+        column["at_s"], column["era"], column["position"], column["open"], column["ids"], column.get("left_out", ())
     )
 
 

@@ -21,7 +21,7 @@ WITH found AS MATERIALIZED (
              FROM outbox.job k
             WHERE k.id = i.id
               AND (k.status = 'dead' OR (k.status = 'done' AND %(delivered)s::boolean)
-                   -- Exclude erased jobs. Earlier releases did not clear discard_reason when erasing a job.
+                   -- Exclude erased jobs, which can still have a discard_reason.
                    OR (k.status = 'discarded' AND k.discard_reason NOT IN ('no subscriber', 'endpoint deleted')
                        AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id)
                            IS NOT TRUE))
@@ -52,7 +52,7 @@ saved_deliveries AS (
            CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
       FROM found f
      WHERE f.status = 'done'
-        -- The row can already exist if a replay of this job was stopped by an earlier release.
+        -- The row can already exist if a replay of this job was stopped.
         ON CONFLICT DO NOTHING
 ),
 replayed AS MATERIALIZED (

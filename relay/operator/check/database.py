@@ -130,7 +130,7 @@ async def _check_with_pool(
         for result in (
             *grants,
             *await _check_publications(database),
-            *await check_compression(database),
+            await check_compression(database),
             *await check_strict_mode(database),
             *await check_deployment(database, settings, destinations),
         ):

@@ -31,14 +31,12 @@ async def check_deployment(
     """Compares the configuration with the registered destinations and live replicas, and adds diagnosed problems."""
     registry = Destinations(database)
     registered = await registry.registered()
-    unsupported = await registry.unsupported_settings_error(destinations)
     status = await diagnose(database, ExpectedConfig.from_settings(settings), may_count=True)
     tenants = status.endpoints if settings.endpoints.is_present else None
     results = [
         _check_registry(registered, destinations, settings, status.findings),
         *_check_unserved(registered, await registry.served_names(), settings, status.findings),
         *(_unfinished_backfill_result(each) for each in await list_backfills(database) if not each.ended),
-        *([CheckResult("replicas", "warning", unsupported)] if unsupported else []),
         *await _check_endpoints(database, settings),
         *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
         *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),

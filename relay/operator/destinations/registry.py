@@ -3,7 +3,6 @@
 The delivery engine does not use this module.
 """
 
-import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -25,20 +24,12 @@ from relay.operator.endpoints.administration import find_tenant
 from relay.operator.endpoints.catalog import list_topics, require_syncable, sync_catalog
 from relay.operator.status.snapshot import Forecast, Status, forecast, load_status
 from relay.replay.backfills import backfilling_destinations
-from relay.rules.matching.discard import enabled_rules
 from relay.rules.matching.topics import find_uncovered
-from relay.text.escaping import printable
 from relay.text.typos import suggest_name
 
 NOTHING_TO_SYNC_ERROR = (
     "destinations: none is configured; add one to the configuration file (--config, RELAY_CONFIG or ./relay.yaml)"
 )
-# The first release that supports the `requests` setting.
-_REQUESTS_SINCE = (1, 2)
-# The first release that supports `body`, `content_type` and `send_body` in `requests`.
-_BODIES_SINCE = (1, 5)
-# The first release that supports `when`, `otherwise` and `query` in `requests`.
-_CONDITIONS_SINCE = (1, 14)
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,9 +106,8 @@ class Destinations:
         """Registers `destinations` with this `generation`, and retires the destinations named in `retire`.
 
         Other destinations are not changed. Raises RelayError and changes nothing if the registry has a higher
-        generation, if a destination to retire is still configured or was never registered, or if a live replica is too
-        old to support a destination's discard rules, its `requests`, or `endpoints`. If `skip_locked` is false, a
-        locked destination raises one of CONFLICT_ERRORS, and nothing is changed.
+        generation, or if a destination to retire is still configured or was never registered. If `skip_locked` is
+        false, a locked destination raises one of CONFLICT_ERRORS, and nothing is changed.
 
         A starting replica passes a `keeper`. The topics of other running replicas then stay registered, and rows that
         need no change are not locked.
@@ -154,7 +144,6 @@ class Destinations:
         # deployments.
         before = await self.registered()
         _validate_sync(set(configured), before, generation, retire)
-        await self.reject_unsupported_settings(destinations)
         if endpoints is not None:
             await require_syncable(self._database, endpoints, generation=generation)
         # Count existing jobs first. Once a name is registered, replicas may start sending those jobs, and new jobs are
@@ -201,77 +190,6 @@ class Destinations:
         before = {topic.name for topic in await list_topics(self._database)}
         changed = await sync_catalog(self._database, policy, generation=generation, actor=self._actor)
         return changed, sorted(before - {topic.name for topic in policy.topics}) if changed else []
-
-    async def unsupported_settings_error(self, destinations: Sequence[Destination]) -> str | None:
-        """Returns an error message if a replica is too old to support these destinations' settings, or None."""
-        return (
-            await self._unsupported_discards_error(destinations)
-            or await self._unsupported_requests_error(destinations)
-            or await self._unsupported_bodies_error(destinations)
-            or await self._unsupported_conditions_error(destinations)
-        )
-
-    async def replicas_older_than(self, release: tuple[int, int]) -> list[str]:
-        """Returns the names of the replicas whose major and minor version is lower than `release`."""
-        replicas, last, earlier = await self._database.transact(("replicas", {}), ("last_visit", {}), ("visitors", {}))
-        # Include replicas that only check the database periodically, even if other replicas are connected. Such a
-        # replica also starts delivering when it finds work.
-        versions = {row.seen_by: row.version for row in (*earlier, *last)}
-        versions |= {row.name: row.version for row in replicas}
-        return [printable(name) for name, version in versions.items() if _major_minor(version) < release]
-
-    async def _unsupported_conditions_error(self, destinations: Sequence[Destination]) -> str | None:
-        affected = [each.name for each in destinations if any(template.has_when_or_query for template in each.requests)]
-        if not affected or not (older := await self.replicas_older_than(_CONDITIONS_SINCE)):
-            return None
-        return (
-            f"the requests of {', '.join(affected)} set when or query, but replicas of an earlier release are running "
-            f"or visiting ({', '.join(older)}) and would send jobs without these settings; upgrade all replicas "
-            "first, then add the setting"
-        )
-
-    async def _unsupported_bodies_error(self, destinations: Sequence[Destination]) -> str | None:
-        affected = [each.name for each in destinations if any(template.overrides_content for template in each.requests)]
-        if not affected or not (older := await self.replicas_older_than(_BODIES_SINCE)):
-            return None
-        return (
-            f"the requests of {', '.join(affected)} set body, content_type or send_body, but replicas of an earlier "
-            f"release are running or visiting ({', '.join(older)}) and would send the unmodified payload; upgrade all "
-            "replicas first, then add the setting"
-        )
-
-    async def _unsupported_requests_error(self, destinations: Sequence[Destination]) -> str | None:
-        if not (affected := [f"{each.name} sets requests" for each in destinations if each.requests]):
-            return None
-        replicas, visits = await self._database.transact(("replicas", {}), ("last_visit", {}))
-        versions = {row.name: row.version for row in replicas}
-        if sleep := sleep_status(visits, replicas):
-            versions[sleep.seen_by] = sleep.version
-        if not (
-            older := [printable(name) for name, version in versions.items() if _major_minor(version) < _REQUESTS_SINCE]
-        ):
-            return None
-        return (
-            f"{', '.join(affected)}, but replicas of an earlier release are running ({', '.join(older)}) and would "
-            "POST every job to the base url; upgrade all replicas first, then add the setting"
-        )
-
-    async def _unsupported_discards_error(self, destinations: Sequence[Destination]) -> str | None:
-        affected = [
-            f"{each.name} sets {' and '.join(rules)}" for each in destinations if (rules := enabled_rules(each))
-        ]
-        [replicas] = await self._database.transact(("replicas", {})) if affected else [[]]
-        if not (older := [printable(row.name) for row in replicas if not row.knows_rules]):
-            return None
-        return (
-            f"{', '.join(affected)}, but replicas of an earlier release are running ({', '.join(older)}) and would "
-            "send the jobs that these settings discard; upgrade all replicas first, then add the settings"
-        )
-
-    async def reject_unsupported_settings(self, destinations: Sequence[Destination]) -> None:
-        """Raises RelayError if `unsupported_settings_error` returns a message."""
-        if message := await self.unsupported_settings_error(destinations):
-            raise RelayError(f"{message}; nothing was changed")
 
     async def _inherited_jobs(self, names: Collection[str]) -> list[InheritedJobs]:
         if not names:
@@ -367,11 +285,6 @@ def unknown_destination_error(destination: str, known: Collection[str]) -> str:
 def locked_destination_error(name: str) -> str:
     """Returns the error message for a destination in `SyncResult.locked`."""
     return f"{name} was not changed: another session holds its row lock in outbox.destination; try again"
-
-
-def _major_minor(version: str) -> tuple[int, ...]:
-    """Returns the major and minor numbers of a version string."""
-    return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
 
 
 def _parse_registry(rows: Sequence[Row]) -> list[RegisteredDestination]:

@@ -1,7 +1,6 @@
 -- Makes a destination's next retry due if none of its jobs is due, so that `resume --now` always causes a request. The
 -- job keeps its planned attempt, so the request is an early try, which does not count as an attempt. A job whose last
 -- request got no response still waits until `not_before`, because the receiver may still be processing that request.
--- Does nothing while an older replica is running that would count the early try as an attempt.
 --
 -- locks   the job, SKIP LOCKED.
 -- index   job_due, the first row per priority, for first attempts and for retries; job_pkey.
@@ -27,5 +26,4 @@ UPDATE outbox.job j
                        ORDER BY first.run_at
                        LIMIT 1)
           AND (l.status = 'pending' AND l.run_at > now()) IS TRUE
-          AND NOT outbox.has_older_replica(%(name)s::text, %(alive)s::interval)
           FOR UPDATE SKIP LOCKED)

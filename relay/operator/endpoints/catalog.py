@@ -13,7 +13,6 @@ from relay.errors import RelayError
 from relay.model.endpoints import ALL_ENDPOINTS, CatalogTopic, EndpointPolicy
 from relay.rules.matching.topics import matching_patterns
 from relay.text.copy_advice import with_copy_warning
-from relay.text.escaping import printable
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +62,6 @@ async def sync_error(database: Database, policy: EndpointPolicy, *, generation: 
         return None
     if not readiness.indexed:
         return "endpoints need two more indexes: run `relay migrate` with this configuration to build them"
-    if readiness.older:
-        return (
-            f"replicas of an earlier release are running ({', '.join(map(printable, readiness.older))}) and would "
-            "treat endpoint jobs as orphaned; upgrade all replicas first, then add the endpoints section"
-        )
     return None
 
 

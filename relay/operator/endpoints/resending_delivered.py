@@ -77,7 +77,7 @@ class Preview:
 
 @dataclass(frozen=True, slots=True)
 class _Cursor:
-    """The position of a resend. The first call fixes `last_id` and `started_us`. Older releases parse it too.
+    """The position of a resend. The first call fixes `last_id` and `started_us`.
 
     `last_id` excludes later jobs, so that the resend ends. Ages count back from `started_us`, a Unix time in
     microseconds, so that the range does not move while the caller waits for the next hour's quota.

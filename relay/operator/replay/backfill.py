@@ -97,7 +97,6 @@ class Backfiller:
             previous = None
         if previous is None:
             await self._check_can_start(name, source)
-            await self._registry.reject_unsupported_settings([new])
             [[(now,)]] = await self._database.transact(("now", {}))
             since, _ = selection.bounds(now)
             start_parameters = {**registration, "topic": selection.topic, "since": since}

@@ -13,7 +13,7 @@ MAX_COUNTED_JOBS = 10_000_000
 #: The placeholder destination name under which unrouted jobs are counted.
 UNROUTED = ""
 # The `BacklogCount` fields that have no column in outbox.backlog. They are stored as extra JSON keys in the UNROUTED
-# entry, where older replicas ignore them.
+# entry.
 _EXTRA_FIELDS = ("took_before_s", "stranded", "stamp", "changes_at_s", "counting_at_s")
 _JOB_COUNTS_FIELDS = frozenset(field.name for field in fields(JobCounts))
 

@@ -7,7 +7,7 @@
 -- locks   none.
 -- index   replica_pkey: one row for each replica.
 -- order   name.
-SELECT r.name, r.version, extract(epoch FROM now() - r.started_at)::float8 AS connected_s, r.knows_rules, r.destinations
+SELECT r.name, r.version, extract(epoch FROM now() - r.started_at)::float8 AS connected_s, r.destinations
   FROM outbox.replica r
  WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
  ORDER BY r.name

@@ -10,7 +10,7 @@ from itertools import zip_longest
 from relay.model.timeline import SentRequest
 from relay.operator.timeline.record import JobRecord, StoredRequest
 
-# The number of failed requests that are stored per job. The trigger function outbox.forget_attempts prunes the rest.
+# The number of failed requests that are stored per job. The trigger function outbox.prune_attempts prunes the rest.
 _MAX_STORED_FAILURES = 50
 # The audit log verbs that return a resent job to its earlier delivery.
 _RESEND_ENDS = frozenset({"stop resend", "refusal"})

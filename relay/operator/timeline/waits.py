@@ -159,7 +159,7 @@ def _redrive_span(redrive: JobOperation, last_seen_at: datetime) -> Span:
     if discarded_at := redrive.detail.get("discarded_at"):
         since = datetime.fromisoformat(discarded_at).astimezone(redrive.at.tzinfo)
         return Span(since, redrive.at, "redrive", f"{state} until {by}")
-    # It is unknown when the job died or was discarded: releases before 1.14 did not record the time of a discard, and
+    # It is unknown when the job died or was discarded: an audit log entry can lack the time of the discard, and
     # retention deletes old attempts.
     return Span(last_seen_at, redrive.at, "unknown", f"waited, then {state} until {by}")
 
@@ -180,7 +180,7 @@ def _replay_and_schedule_spans(job: JobRecord, requests: Sequence[SentRequest]) 
         if not any(request.ended_at <= at <= until for at in redrives):
             yield Span(request.ended_at, until, "replay")
     if scheduled_at:
-        # Earlier releases did not store the delivery that preceded a replay, so infer the replay from `revived`, which
+        # The delivery that preceded a replay is not always stored, so infer the replay from `revived`, which
         # is true after a replay or a redrive.
         reason: WaitReason = "replay" if job.revived and not redrives else "scheduled"
         yield Span(job.created_at, min([scheduled_at, *redrives]), reason)

@@ -75,7 +75,7 @@ saved_deliveries AS (
     SELECT f.id, f.finished_at, f.attempts, f.locked_by::integer,
            CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.finished_at - f.run_at) END
       FROM found f
-        -- The row already exists if an older relay version stopped a replay of this job.
+        -- The row can already exist if a replay of this job was stopped.
         ON CONFLICT DO NOTHING
 ),
 marked_due AS (

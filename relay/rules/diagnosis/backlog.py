@@ -259,7 +259,7 @@ def build_outlook(count: JobCounts, jobs: int, *, is_sending: bool, attempt_s: f
     busy = len(count.busy) if is_lane_limited and is_sending else 0
     retry_in_s = count.retry_in_s if count.later else None
     if count.retrying and retry_in_s is None:
-        ends_in_s = None  # the count predates the retries, or an older release made it
+        ends_in_s = None  # the count predates the retries
     return Outlook(
         jobs,
         count.late_s,

@@ -27,7 +27,7 @@ _BRIEF_WAIT_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class LastError:
-    """A failed attempt. `trace_id` is None if it was not traced. Releases before 1.9 do not report `job_id`."""
+    """A failed attempt. `trace_id` is None if it was not traced."""
 
     at: datetime
     error_class: str

@@ -24,11 +24,6 @@ from relay.rules.matching.filters import rejects
 from relay.rules.matching.topics import matches
 
 
-def enabled_rules(destination: Destination) -> list[str]:
-    """Returns the names of the discard settings that are enabled for a destination."""
-    return [name for name in ("max_age_s", "latest_only", "filter") if getattr(destination, name)]
-
-
 def expires_s(job: Job, destination: Destination) -> float:
     """Returns the monotonic time at which a claimed job expires, or infinity if it never expires."""
     if job.revived:

@@ -7,12 +7,10 @@ import pytest
 
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.database.statements import SQL
 from relay.operator.jobs.selection import Selection
 from relay.operator.trials.request_trial import try_requests
 from tests.integration.cli.jobs import DEAD
 from tests.support.databases import run
-from tests.support.queries import rows
 
 BODY = {"text": "{$.text}", "id": "{idempotency_key}", "key": {"env": "BEARER"}}
 REQUESTS = {
@@ -27,10 +25,6 @@ CONDITIONAL = {
 }
 PAYLOAD = '{"text": "a\u009b2Jb"}'
 SENT = '{"text":"a\u009b2Jb","id":"k-chat","key":"[withheld]"}'
-REPLICA = (
-    "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"
-    " VALUES (%s, %s, now(), '{}', now(), true)"
-)
 
 
 def configure(file, url="http://127.0.0.1:9/", requests=REQUESTS, **groups):
@@ -122,57 +116,6 @@ async def test_ping_sends_the_configured_body_and_its_dry_run_redacts_the_secret
     assert json.loads(receiver.arrivals[0].body) == {"text": "relay.ping", "key": "Bearer hunter2-bearer"}
 
 
-@pytest.mark.parametrize("entry", [{"body": {}}, {"content_type": "a/b"}, {"send_body": False}])
-@pytest.mark.usefixtures("_replica_heartbeats")
-async def test_sync_rejects_body_settings_while_a_replica_of_an_earlier_release_runs(
-    relay, configured, connection, entry
-):
-    configure(configured, requests={"*": entry})
-    await connection.cursor().executemany(REPLICA, [("earlier", "1.4.9"), ("first", "1.5.0"), ("later", "1.10.0")])
-    refused = await relay("sync")
-    assert (refused.code, await rows(connection, "SELECT FROM outbox.destination")) == (5, [])
-    assert (
-        "replicas of an earlier release are running or visiting (earlier) and would send the unmodified payload"
-        in refused.err
-    )
-    await connection.execute("DELETE FROM outbox.replica WHERE name = 'earlier'")
-    assert (await relay("sync")).code == 0
-
-
-@pytest.mark.usefixtures("_replica_heartbeats")
-async def test_replica_of_an_earlier_release_is_detected_even_if_it_only_connects_periodically(relay, connection):
-    await connection.execute(REPLICA, ["new", "1.5.0"])
-    await connection.execute(
-        "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
-        " VALUES (now(), 'visitor', '1.4.0', 600, '{}', false)"
-    )
-    assert "running or visiting (visitor)" in (await relay("sync")).err
-    assert "running or visiting (visitor)" in (await relay("check")).out
-
-
-@pytest.mark.parametrize(("ago", "code"), [("1 min", 5), ("1 h", 0)])
-async def test_recent_periodic_check_by_an_earlier_release_blocks_sync_despite_newer_checks(
-    relay, connection, ago, code
-):
-    await connection.execute(
-        "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
-        " VALUES (now() - %s::interval, 'visitor', '1.4.0', 600, '{}', false)",
-        [ago],
-    )
-    visit = {
-        "name": "new",
-        "version": "1.5.0",
-        "every_s": 60,
-        "destinations": [],
-        "endpoints": False,
-        "maintenance_every_s": 60,
-    }
-    for _ in range(2):
-        await connection.execute(SQL["visit"], visit | {"findings": None})
-    assert (await relay("sync")).code == code
-    assert (await relay("status", "--json")).code == 0
-
-
 async def test_try_request_command_memory_does_not_grow_with_the_number_of_jobs(database, configured, connection):
     configure(configured, requests={"*": {"body": ["{$.text}", "{$.text}"]}})
     destination = load(configured, {"RELAY_DATABASE_DSN": database}).destinations_without_secrets()["chat"]
@@ -215,14 +158,3 @@ async def test_destination_status_shows_the_when_and_otherwise_settings(relay, c
     await relay("sync")
     shown = " ".join((await relay("status", "chat")).out.split())
     assert 'POST ?key=id when {"path": "$.public", "eq": true} otherwise DELETE /{entity_id}; body: none' in shown
-
-
-@pytest.mark.parametrize("entry", [{"query": {"a": "b"}}, CONDITIONAL | {"query": {}}])
-@pytest.mark.usefixtures("_replica_heartbeats")
-async def test_sync_rejects_the_when_and_query_settings_while_an_earlier_release_runs(
-    relay, configured, connection, entry
-):
-    configure(configured, requests={"*": entry})
-    await connection.cursor().executemany(REPLICA, [("earlier", "1.13.9"), ("first", "1.14.0")])
-    refused = await relay("sync")
-    assert (refused.code, "running or visiting (earlier)" in refused.err) == (5, True)

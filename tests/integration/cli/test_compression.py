@@ -5,9 +5,13 @@ import json
 import pytest
 from psycopg.conninfo import make_conninfo
 
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
+from relay.database.statements import SQL
 from tests.integration.cli.running import SECRETS, Relay, configure
 from tests.support.databases import run
-from tests.support.heartbeats import keep_replicas_alive
+from tests.support.schema.rows import connected
 
 INSERT = "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(repeat('x', 5000)))"
 COMPRESSED = "SELECT pg_column_compression(payload) IS NOT NULL FROM outbox.job ORDER BY id"
@@ -20,15 +24,14 @@ TUPLE_TARGET = """SELECT o.option_value FROM pg_class c, pg_options_to_table(c.r
 ENABLE_AS_IN_1_18 = "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTENDED, ALTER body SET STORAGE EXTENDED"
 DISABLE_AS_IN_1_18 = "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL"
 SET_OWN_TARGET = "ALTER TABLE outbox.job SET (toast_tuple_target = 900)"
-OLD_REPLICA = "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)"
-OLD_REPLICA += " VALUES ('old', '1.16.0', now(), now(), '{billing}')"
 
 
 @pytest.fixture
 async def dsn(several):
     [dsn] = several("shop").values()
-    async with keep_replicas_alive(dsn):
-        yield dsn
+    async with connected(dsn) as connection:
+        await connection.execute(SQL["compression_disable"])
+    return dsn
 
 
 async def checked(relay: Relay, dsn):
@@ -61,30 +64,15 @@ async def test_enable_and_disable_leave_toast_tuple_target_as_it_was(relay: Rela
     assert await run(dsn, TUPLE_TARGET) == target
 
 
-async def test_enable_is_rejected_while_an_older_replica_runs(relay: Relay, dsn):
-    await run(dsn, OLD_REPLICA)
-    result = await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
-    assert (result.code, "(old)" in result.err) == (5, True)
-    assert (await relay("compression", RELAY_DATABASE_DSN=dsn)).out == "new payloads are stored uncompressed\n"
-
-
 @pytest.mark.usefixtures("_roles")
 async def test_enable_names_the_owner_if_the_user_cannot_alter_the_table(relay: Relay, dsn):
     result = await relay("compression", "enable", RELAY_DATABASE_DSN=make_conninfo(dsn, user="relay_plain"))
     assert (result.code, "relay_plain does not own the schema outbox; connect as" in result.err) == (5, True)
 
 
-async def test_check_suggests_compression_only_when_no_older_replica_runs(relay: Relay, dsn):
+async def test_check_suggests_compression_if_it_is_disabled(relay: Relay, dsn):
     [(level, message)] = await checked(relay, dsn)
     assert (level, "`relay compression enable`" in message) == ("ok", True)
-    await run(dsn, OLD_REPLICA)
-    assert await checked(relay, dsn) == []
-
-
-async def test_check_warns_about_an_older_replica_while_compression_is_enabled(relay: Relay, dsn):
-    await relay("compression", "enable", RELAY_DATABASE_DSN=dsn)
-    await run(dsn, OLD_REPLICA)
-    assert [level for level, _ in await checked(relay, dsn)] == ["warning"]
 
 
 async def test_migrate_enables_compression_only_when_it_creates_the_outbox(relay: Relay, new_database):
@@ -97,12 +85,23 @@ async def test_migrate_enables_compression_only_when_it_creates_the_outbox(relay
 
 
 @pytest.mark.long
-async def test_migrate_leaves_compression_off_with_multiple_databases(run_relay: Relay, configured, new_database):
+async def test_migrate_enables_compression_with_multiple_databases(run_relay: Relay, configured, new_database):
     configure(configured, more=f"databases: {json.dumps({'named': {'north': {'dsn': new_database}}})}\n")
     variables = {"RELAY_CONFIG": str(configured), **SECRETS}
     assert (await run_relay("migrate", "--database", "north", **variables)).code == 0
-    assert (await run_relay("compression", "--json", **variables)).json["enabled"] is False
-    assert (await run_relay("compression", "enable", "--json", **variables)).json["enabled"] is True
+    assert (await run_relay("compression", "--json", **variables)).json["enabled"] is True
+
+
+@pytest.mark.parametrize(("after", "is_compressed"), [(0, True), (76, False)], ids=["installation", "upgrade"])
+async def test_script_enables_compression_only_when_it_creates_the_outbox(new_database, after, is_compressed):
+    if after:
+        await migrate(new_database, load_migrations()[:after])
+    async with connected(new_database) as connection:
+        if after:
+            await connection.execute(SQL["compression_disable"])
+        await connection.execute(build_script(after).encode())
+    await run(new_database, INSERT)
+    assert await run(new_database, COMPRESSED) == [(is_compressed,)]
 
 
 INSERT_LONG_KEYS = """INSERT INTO outbox.job (topic, entity_key, idempotency_key, headers, payload)

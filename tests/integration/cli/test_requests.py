@@ -2,9 +2,7 @@
 
 import pytest
 
-from relay import __version__
 from tests.integration.cli.jobs import DEAD
-from tests.support.queries import rows
 from tests.support.receiver import status
 
 ENTRIES = '"*": {method: DELETE, path: "/{entity_id}", also_delivered: [404]}'
@@ -63,31 +61,6 @@ async def test_destination_status_lists_the_entries_of_the_requests_setting(rela
     await relay("sync")
     shown = " ".join((await relay("status", "search")).out.split())
     assert "request for * DELETE /{entity_id}; also delivered: 404" in shown
-
-
-@pytest.mark.usefixtures("_replica_heartbeats")
-async def test_sync_rejects_the_requests_setting_while_an_earlier_release_runs(relay, connection):
-    await connection.execute(
-        "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at, knows_rules)"
-        " SELECT name, version, now(), '{}', now(), true"
-        "   FROM (VALUES ('earlier', '1.1.9'), ('same', %s), ('later', '1.10.0')) AS r (name, version)",
-        [__version__],
-    )
-    refused = await relay("sync")
-    assert refused.code == 5
-    assert "search sets requests, but replicas of an earlier release are running (earlier)" in refused.err
-    assert "would POST every job to the base url" in (await relay("check")).out
-    assert await rows(connection, "SELECT FROM outbox.destination") == []
-    await connection.execute("DELETE FROM outbox.replica WHERE name = 'earlier'")
-    assert (await relay("sync")).code == 0
-
-
-async def test_sync_rejects_the_requests_setting_while_an_earlier_release_connects_periodically(relay, connection):
-    await connection.execute(
-        "INSERT INTO outbox.visit (seen_at, seen_by, version, every_s, destinations, endpoints)"
-        " VALUES (now(), 'visitor', '1.1.0', 600, '{}', false)"
-    )
-    assert "replicas of an earlier release are running (visitor)" in (await relay("sync")).err
 
 
 @pytest.mark.parametrize("status_code", [204, 405])

@@ -4,7 +4,6 @@ from pathlib import Path
 
 from relay.cli.job_output import attempt_text
 from relay.database.connection.pool import Database
-from relay.model.fleet import HEARTBEAT_TTL_S
 from relay.operator.jobs.tail import recent_attempts
 from tests.integration.cli.jobs import DEAD, DONE, Insert, job_statuses, record_failure
 from tests.integration.cli.running import Relay, configure
@@ -143,27 +142,3 @@ async def test_invalid_filter_is_rejected_with_its_line_number(relay: Relay, con
     checked = await relay("check")
     assert checked.code == 1
     assert "relay.yaml:8: destinations.billing.filter.above: unknown key" in checked.out
-
-
-async def test_sync_rejects_discard_rules_while_a_replica_of_an_earlier_release_runs(
-    relay: Relay, connection: Connection, configured: Path, replica: str
-) -> None:
-    await connection.execute(
-        "INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at)"
-        " VALUES ('earlier', '0.1.0', now(), '{}', now())"
-    )
-    for rule in ("max_age_s: 1h", "latest_only: [a]", "filter: {path: $.a, eq: 1}"):
-        configure(configured, BILLING, f"{BILLING}\n    {rule}")
-        refused = await relay("sync")
-        assert refused.code == 5
-        assert (
-            f"billing sets {rule.partition(':')[0]}, but replicas of an earlier release are running (earlier)"
-            in refused.err
-        )
-    assert "replicas of an earlier release are running" in (await relay("check")).out
-    assert await rows(connection, "SELECT FROM outbox.destination") == []
-    await connection.execute(
-        "UPDATE outbox.replica SET seen_at = now() - %s * interval '1 s' WHERE name <> %s",
-        [HEARTBEAT_TTL_S + 1, replica],
-    )
-    assert (await relay("sync")).code == 0

@@ -83,14 +83,6 @@ async def test_each_destination_has_its_own_max_in_flight_total(store: Store, jo
     assert sorted(job.destination for job in claimed.jobs) == ["a", "b", "b", "b"]
 
 
-async def test_claim_respects_the_advisory_lock_taken_by_an_earlier_release(store, jobs, database):
-    await jobs.add_many(3)
-    async with connected(database) as earlier, earlier.transaction():
-        await earlier.execute(LOCK)
-        assert (await claim(store, 5)).fleet_slots == {"a": None}
-    assert len((await claim(store, 5)).jobs) == 3
-
-
 async def test_producer_holding_the_advisory_locks_cannot_block_claims(store, jobs, database, open_database):
     await jobs.add_many(3)
     await jobs.connection.execute("DROP ROLE IF EXISTS locksmith; CREATE ROLE locksmith LOGIN IN ROLE outbox_producer")

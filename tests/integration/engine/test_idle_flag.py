@@ -58,12 +58,6 @@ async def test_replicas_are_notified_only_when_the_idle_flag_changes_from_set_to
     assert [each.payload async for each in connection.notifies(timeout=30, stop_after=2)] == ["flag lowered", "the end"]
 
 
-async def test_heartbeat_clears_an_idle_flag_that_has_no_expiry(store, connection):
-    await connection.execute("SELECT setval('outbox.idle', 1)")
-    await FleetStore(store.database, ServedDestinations(), name="one").heartbeat({}, idle=False)
-    assert await value(connection, FLAG) == 0
-
-
 async def test_databases_on_one_server_report_the_same_server_identity(store, new_database):
     await migrate(new_database)
     async with Database(new_database, name="other") as other:

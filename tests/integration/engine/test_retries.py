@@ -25,8 +25,6 @@ SHOP = Destination("shop", "http://127.0.0.1:1/")
 PLAN = "SELECT status, attempts, planned_at FROM outbox.job ORDER BY id"
 DUE = "SELECT id FROM outbox.job WHERE status = 'pending' AND run_at <= now() ORDER BY id"
 DUE_IN_S = "SELECT date_part('epoch', j.run_at - max(a.failed_at)) FROM outbox.job j, outbox.attempt a GROUP BY j.id"
-OLDER = """INSERT INTO outbox.replica (name, version, started_at, destinations, seen_at)
-           VALUES ('older', '1.11.2', now(), %s, now() + interval '1 hour')"""
 
 
 class Relay:
@@ -342,33 +340,10 @@ async def test_early_try_delay_in_a_database_that_can_sleep_is_capped_only_with_
     assert await value(connection, DUE_IN_S) == pytest.approx(due_in_s, rel=0.1)
 
 
-# Compatibility with earlier releases
+# Retries whose rows do not record how they failed
 
 
-@pytest.mark.parametrize(("serves", "due_in_s"), [("shop", 320), ("other", 55)])
-async def test_no_early_try_is_scheduled_while_an_older_replica_serves_the_destination(
-    relay, connection, serves, due_in_s
-):
-    await connection.execute(OLDER, [[serves]])
-    [job] = await insert_planned(connection, planned_in_s=0)
-    await relay.send(job, 500)
-    assert await value(connection, DUE_IN_S) == due_in_s
-
-
-async def test_retries_from_an_earlier_release_get_early_tries_once_its_replicas_are_gone(relay, store, connection):
-    await connection.execute(OLDER, [["shop"]])
-    waiting = await insert_waiting(connection, jobs=2)
-    relay.retries.on_retries_found({"shop"})
-    assert (await relay.recover(), await relay.retries.step() < math.inf) == ([], True)
-    await connection.execute("DELETE FROM outbox.replica")
-
-    (later := Relay(store, connection)).retries.on_retries_found({"shop"})
-
-    assert (await later.recover(), await later.retries.step()) == (waiting, math.inf)
-    assert (await later.claim(waiting[0])).early
-
-
-async def test_job_redriven_by_an_earlier_release_is_expedited_despite_its_stale_failure_data(relay, connection):
+async def test_rescheduled_job_is_expedited_despite_its_stale_failure_data(relay, connection):
     [arrives] = await insert_planned(connection, failing_s=100)
     [redriven] = await insert_planned(connection, failing_s=200_000, kind="rejected", planned_in_s=-60)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 hour' WHERE id = %s", [redriven])
@@ -391,9 +366,11 @@ async def test_job_redriven_by_an_earlier_release_is_expedited_despite_its_stale
     ],
     ids=["scheduled", "dead", "cut off", "broken connection", "Retry-After"],
 )
-async def test_ineligible_jobs_from_an_earlier_release_are_not_expedited(relay, connection, change):
+async def test_only_eligible_retries_without_failure_data_are_expedited(relay, connection, change):
     relay.destination = replace(SHOP, deadline_s=250)
     await insert_waiting(connection)
     await connection.execute(change)
-    relay.retries.on_retries_found({"shop"})
-    assert await relay.recover() == []
+    eligible = await insert_waiting(connection)
+    [arrives] = await insert_planned(connection, failing_s=100)
+    await relay.send(arrives, 204)
+    assert await relay.recover() == eligible

@@ -120,7 +120,7 @@ async def test_poller_finds_a_job_that_commits_late_with_a_run_at_before_its_wat
 async def test_watermark_poll_finds_a_retry_once_it_is_due(pool: Database, store: Store, jobs: Jobs) -> None:
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([retry(job, 3600) for job in await claim(store)])
-    found, next_due_s, _ = await marked_poll.first_due()
+    found, next_due_s = await marked_poll.first_due()
     assert (found, 3000 < next_due_s <= 3600) == ([], True)
     await jobs.change(id_, "run_at = now()")
     assert await first_ids(marked_poll) == [id_]
@@ -229,18 +229,14 @@ async def test_watermark_over_its_size_limit_omits_the_largest_destination(jobs,
     assert await move() == small
 
 
-async def test_partial_watermark_stores_null_ids_so_that_earlier_releases_ignore_it(sampler, jobs, monkeypatch):
+async def test_stored_partial_watermark_names_the_omitted_destination(sampler, jobs, monkeypatch):
     monkeypatch.setattr(watermarks, "MAX_UNFINISHED", 4)
     listed = await jobs.add()
     await jobs.add_many(4, None, "b")
     await sampler.step()
     [(stored,)] = await rows(jobs.connection, "SELECT mark FROM outbox.sample")
-    assert (stored["ids"], watermarks.deserialize(stored).ids) == (None, [listed])
-
-
-def test_watermark_from_an_earlier_release_with_20000_ids_is_treated_as_incomplete():
-    stored = {"at_s": 0.0, "era": "", "position": 0, "open": {}, "ids": list(range(20_000))}
-    assert watermarks.deserialize(stored).ids is None
+    watermark = watermarks.deserialize(stored)
+    assert (watermark.ids, watermark.left_out) == ([listed], ["b"])
 
 
 @pytest.mark.usefixtures("sampler")

@@ -22,7 +22,7 @@ LOOPS_NOT_AWAITED = {
     "reload": "It reads files.",
     "databases": "It reads the list of databases, and no job.",
     "registry": "It reads jobs only for a database that has missed a sync; rare_statements.py has that statement.",
-    "glance": "It needs a crowd of destinations; rare_statements.py has its statement.",
+    "poll_recent": "It needs a crowd of destinations; rare_statements.py has its statement.",
     "flag": "It reads jobs only while producers are busy; rare_statements.py has that statement.",
     "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }

@@ -147,7 +147,7 @@ async def test_capture_from_before_1_14_is_reported_as_truncate_untracked_until_
     with psycopg.connect(new_database, autocommit=True) as admin:
         admin.execute(f"CREATE TABLE orders (id int PRIMARY KEY); {CAPTURE}")
         await migrate(new_database)
-        assert "predates release 1.14" in (await problems(new_database))["truncate_untracked"]
+        assert "outbox_capture_truncate is missing" in (await problems(new_database))["truncate_untracked"]
         admin.execute(f"{CAPTURE} TRUNCATE orders")
     assert list(await problems(new_database)) == ["truncated"]
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from relay.database.statements import SQL
 from tests.support.markdown import ROOT, table, text
 from tests.support.postgres import Postgres
 from tests.support.schema.dump_restore import run_pg_program
@@ -33,9 +34,9 @@ MISTAKES = {
     "SEQUENCE job_id_seq": "ALTER TABLE outbox.job ALTER id SET CACHE 2",
     "INDEX job_dead": "DROP INDEX outbox.job_dead",
     "TRIGGER replay replay_tell": "ALTER TABLE outbox.replay DISABLE TRIGGER replay_tell",
-    "FUNCTION tell_replay()": "UPDATE pg_proc SET prosrc = prosrc || '-- more' WHERE proname = 'tell_replay'",
-    "FUNCTION tell_pause()": "ALTER FUNCTION outbox.tell_pause RESET timezone",
-    "FUNCTION tell_failure()": "ALTER FUNCTION outbox.tell_failure SECURITY INVOKER",
+    "FUNCTION write_replay_event()": "UPDATE pg_proc SET prosrc = prosrc || '--' WHERE proname = 'write_replay_event'",
+    "FUNCTION write_pause_event()": "ALTER FUNCTION outbox.write_pause_event RESET timezone",
+    "FUNCTION write_failure_event()": "ALTER FUNCTION outbox.write_failure_event SECURITY INVOKER",
     "COMMENT COLUMN job.id": "COMMENT ON COLUMN outbox.job.id IS 'Another text.'",
     "ACL TABLE operation": "GRANT DELETE ON outbox.operation TO outbox_relay",
     "ACL COLUMN job.id": "REVOKE SELECT (id) ON outbox.job FROM outbox_producer",
@@ -63,6 +64,7 @@ def dumps(postgres: Postgres, template: str, tmp_path_factory: pytest.TempPathFa
 
     dsn = postgres.create_database("from_files")
     apply(postgres, dsn, folder, {name: text(f"schema/{name}") for name in FILES})
+    apply(postgres, dsn, folder, {"compression.sql": SQL["compression_enable"].decode()})
     files = dump(postgres, dsn, folder, _PREFIX)
 
     apply(postgres, dsn, folder, {"mistakes.sql": ";\n".join(MISTAKES.values())})

@@ -10,11 +10,9 @@ from psycopg import errors, sql
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
-from relay.model.fleet import HEARTBEAT_TTL_S
 from tests.integration.schema.privileges import allowed_statements, is_denied
 from tests.integration.schema.tenants import add, call, publish, until_blocked, write_catalog
 from tests.support.endpoints.installation import KEY, SECTION, enable
-from tests.support.heartbeats import keep_replicas_alive
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.queries import Connection, column, rows, value
@@ -99,23 +97,6 @@ async def test_migrate_rebuilds_an_endpoint_index_left_invalid_by_a_canceled_bui
 async def test_sync_fails_without_the_endpoint_indexes(installation: Installation, owner: Connection) -> None:
     await assert_sync_is_refused(installation, owner, "endpoints need two more indexes: run `relay migrate`")
     assert await column(owner, TOPICS) == []
-
-
-@pytest.mark.parametrize("dead", [f"-{HEARTBEAT_TTL_S + 1} s", "1 h"], ids=["silent", "before the clock was set back"])
-async def test_sync_fails_while_a_replica_without_endpoint_support_is_running(
-    copy: str, installation: Installation, owner: Connection, dead: str
-) -> None:
-    await migrate(copy, endpoints=True)
-    await owner.execute(
-        "INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations, knows_rules)"
-        " VALUES ('old', '0.1.0', now(), now(), '{}', true)"
-    )
-    async with keep_replicas_alive(copy):
-        await assert_sync_is_refused(installation, owner, "replicas of an earlier release are running (old)")
-    assert await column(owner, TOPICS) == []
-    await owner.execute("UPDATE outbox.replica SET seen_at = now() + %s::interval", [dead])
-    assert (await installation.command("sync")).code == 0
-    assert await column(owner, TOPICS) == ["invoice.sent", "order.paid", "order.shipped"]
 
 
 async def test_sync_rejects_a_config_generation_older_than_the_topic_catalog(

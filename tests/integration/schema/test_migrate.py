@@ -73,6 +73,8 @@ async def test_applying_migrations_one_at_a_time_builds_the_same_schema_as_a_fre
     for version in range(1, len(NAMES) + 1):
         assert await migrate(new_database, load_migrations()[:version]) == [NAMES[version - 1]]
     async with connected(new_database) as stepwise, connected(copy) as fresh:
+        # Only a new installation is compressed automatically.
+        await stepwise.execute(SQL["compression_enable"])
         assert await catalog(stepwise) == await catalog(fresh)
 
 

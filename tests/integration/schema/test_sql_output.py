@@ -15,6 +15,7 @@ from sqlalchemy import MetaData, create_engine, text
 
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.migration import load_migrations
+from relay.database.statements import SQL
 from tests.integration.schema.catalog import catalog
 from tests.integration.schema.extra_migrations import NAMES
 from tests.integration.schema.migrating import psql
@@ -111,6 +112,8 @@ async def test_upgrade_script_works_when_the_migration_table_is_empty(new_databa
     await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, "TRUNCATE outbox.migration").returncode == 0
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
+    # Only a new installation is compressed automatically.
+    assert psql(new_database, SQL["compression_enable"].decode()).returncode == 0
 
 
 def test_negative_value_for_the_after_option_generates_all_migrations(install_script: str) -> None:
@@ -120,6 +123,8 @@ def test_negative_value_for_the_after_option_generates_all_migrations(install_sc
 async def test_after_option_generates_a_script_that_completes_a_partial_install(new_database: str, copy: str) -> None:
     await migrate(new_database, load_migrations()[:3])
     assert psql(new_database, script("--after", "3").stdout).returncode == 0
+    # Only a new installation is compressed automatically.
+    assert psql(new_database, SQL["compression_enable"].decode()).returncode == 0
     await assert_as_migrated(new_database, copy)
 
 

@@ -54,14 +54,6 @@ async def test_multi_row_insert_notifies_once_per_destination(listener: Connecti
     assert sorted(await received_payloads(listener, producer)) == ["d0", "d1"]
 
 
-async def test_idle_flag_value_1_set_by_older_releases_enables_notify(
-    listener: Connection, producer: Connection
-) -> None:
-    await listener.execute("SELECT setval('outbox.idle', 1)")
-    await insert(producer)
-    assert await received_payloads(listener, producer) == ["shop"]
-
-
 async def test_expired_idle_flag_does_not_enable_notify(listener: Connection, producer: Connection) -> None:
     await listener.execute(EXPIRED)
     await insert(producer)

@@ -38,16 +38,16 @@ from tests.support.waiting import eventually
 
 LOOPS = (
     "claim",
-    "scout",
-    "glance",
+    "poll",
+    "poll_recent",
     "flag",
-    "beat",
+    "heartbeat",
     "settle",
     "renew",
     "supersede",
     "recover",
     "reclaim",
-    "heal",
+    "repair",
     "expire",
     "scan",
     "route",
@@ -135,7 +135,7 @@ async def test_missing_schema_makes_the_replica_unready(running: Embedded, conne
     await running.web.wait_for_response("/readyz", 200)
 
 
-@pytest.mark.parametrize("name", long_except(LOOPS, "claim", "beat"))
+@pytest.mark.parametrize("name", long_except(LOOPS, "claim", "heartbeat"))
 async def test_stalled_loop_fails_readiness_and_liveness(running: Embedded, name: str) -> None:
     await running.web.wait_for_response("/readyz", 200)
     assert tuple(each.name for each in running.replica.loops) == LOOPS
@@ -151,7 +151,7 @@ async def test_replica_stays_alive_if_all_database_loops_are_stalled(
     await running.web.wait_for_response("/readyz", 200)
     for name in LOOPS:
         # These two loops do not wait for the database, so an outage would not stall them.
-        if name not in {"reload", "glance"}:
+        if name not in {"reload", "poll_recent"}:
             running.stall(name)
     await running.web.wait_for_response("/readyz", 503, text="loop sample has made no progress")
     stuck = running.loop("claim")

@@ -1,4 +1,4 @@
-"""Strict mode does not affect the relay's own work, even with a single login or a release that predates the mode."""
+"""Strict mode does not affect the relay's own work, even with a single login or the previous release."""
 
 from collections import Counter
 from pathlib import Path
@@ -10,10 +10,9 @@ from relay.local.sandbox import Sandbox
 from tests.support.installation import Installation
 from tests.support.queries import column, until
 from tests.support.receiver import Receiver
-from tests.support.releases import release_installation
+from tests.support.releases import PREVIOUS, release_installation
 from tests.support.schema.rows import connected
 
-RELEASE_1_17 = "fe3902e5"
 # A timer's payload is encoded twice, so that any check of a job that the relay inserts would fail.
 APPLICATION = b"""
 CREATE TABLE orders (id integer PRIMARY KEY);
@@ -30,7 +29,7 @@ SELECT NOT EXISTS (SELECT FROM outbox.job WHERE status <> 'done') AND NOT EXISTS
 
 @pytest.mark.long
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("commit", [None, RELEASE_1_17])
+@pytest.mark.parametrize("commit", [None, PREVIOUS])
 async def test_relay_inserts_and_resends_its_jobs_in_strict_mode(
     sandbox: Sandbox, tmp_path: Path, new_database: str, receiver: Receiver, commit: str | None
 ) -> None:

@@ -1,4 +1,6 @@
-"""Migrates the database of each earlier release while that release's replicas and three producers are running.
+"""Migrates the database of each earlier release while three producers are running.
+
+The previous release's replicas keep running, whereas older replicas are stopped first.
 
 The database also has user-defined views, rules and functions that depend on every documented function and column.
 
@@ -18,9 +20,10 @@ from relay.database.schema.diff import diff_schema
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.upgrade import build_script
 from tests.support import oracle
+from tests.support.installation import Installation
 from tests.support.queries import column, rows, value
 from tests.support.receiver import Receiver
-from tests.support.releases import OLDER, release_installation
+from tests.support.releases import OLDER, PREVIOUS, release_installation
 from tests.support.schema.dependents import assert_dependents_work, create_dependents
 from tests.support.schema.rows import connected
 
@@ -98,7 +101,10 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
     sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
 ):
     old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)
-    old.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
+    (tmp_path / "new").mkdir()
+    new = Installation(sandbox, tmp_path / "new", new_database)
+    for each in (old, new):
+        each.configure({name: {"url": receiver.url(f"/{name}"), "topics": ["*"]} for name in ("billing", "search")})
     assert (await old.command("migrate")).code == 0
 
     async def more_are_delivered():
@@ -119,7 +125,12 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
             for name in range(3):
                 group.create_task(producers.produce(name))
             await more_are_delivered()
+            if commit != PREVIOUS:
+                assert [await replicas.pop().stop() for _ in range(2)] == [0, 0]
             await upgrade(new_database, schema)
+            if replicas:
+                await more_are_delivered()
+            replicas.append(await new.start("new"))
             await more_are_delivered()
             producers.stopping = True
 
@@ -128,7 +139,7 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
         unrouted = "SELECT count(*) FROM outbox.job WHERE status = 'unrouted' AND topic <> 'stored.unrouted'"
         assert await value(connection, unrouted) == 0
         await receiver.wait_for(2 * len(producers.committed))
-        assert [await replica.stop() for replica in replicas] == [0, 0]
+        assert [await replica.stop() for replica in replicas] == [0] * len(replicas)
         assert await stored_rows(connection, columns) == before
         await assert_dependents_work(connection, uses)
     async with Database(new_database, name="check") as database:
@@ -138,8 +149,12 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
         arrivals = [each for each in receiver.arrivals if each.path == f"/{name}"]
         assert sorted(each.key for each in arrivals) == sorted(producers.committed)
         assert oracle.find_violations(oracle.from_arrivals(arrivals)) == []
-    if upgrade is with_the_command:
-        # The earlier release's commands and newly started replicas also work with the current schema.
-        assert [(await old.command(verb)).code for verb in ("sync", "status")] == [0, 0]
+    if commit == PREVIOUS:
+        # A rollback works.
+        assert [(await old.command(verb)).code for verb in ("sync", "status", "check")] == [0, 0, 0]
         assert await (await old.start("later")).stop() == 0
+    else:
+        started = await old.spawn("later")
+        assert (await started.ended(), "upgrade this replica" in started.log) == (4, True), started.log
     await old.close()
+    await new.close()

@@ -1,5 +1,7 @@
 """`manage.py migrate` with each state of the outbox schema and each kind of login."""
 
+import asyncio
+
 import psycopg
 import pytest
 
@@ -8,6 +10,7 @@ from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script, script_parts
 from relay.database.statements import SQL
 from tests.support.django_app.project import LATEST, Project
+from tests.support.heartbeats import keep_replicas_alive
 from tests.support.waiting import eventually_sync
 
 pytestmark = pytest.mark.long
@@ -155,6 +158,18 @@ async def test_lock_timeout_fails_the_upgrade_and_leaves_the_schema_unchanged(pr
         slow.execute(INSERT)
         output = project.manage("migrate", code=1)
     assert "outbox.job stayed in use" in output
+    assert "Traceback" not in output
+    assert project.version() == OLDER
+
+
+async def test_upgrade_is_rejected_while_an_unsupported_replica_is_running(project: Project) -> None:
+    await migrate(project.dsn(), load_migrations()[:OLDER])
+    project.query(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('old', '1.8.0', now(), '{}')"
+    )
+    async with keep_replicas_alive(project.dsn()):
+        output = await asyncio.to_thread(project.manage, "migrate", code=1)
+    assert "old (1.8.0); stop them" in output
     assert "Traceback" not in output
     assert project.version() == OLDER
 

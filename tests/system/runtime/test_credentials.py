@@ -71,7 +71,7 @@ async def test_rejected_password_is_reported_as_a_login_error_and_not_an_outage(
 
     async def refusals():
         await asyncio.to_thread(rotation.end_sessions)
-        return replica.logged("login_refused", loop="scout")
+        return replica.logged("login_refused", loop="poll")
 
     [refused] = await eventually(refusals, every_s=0.1)
     assert "authentication failed" in refused["why"]
@@ -82,7 +82,7 @@ async def test_rejected_password_is_reported_as_a_login_error_and_not_an_outage(
     await connection.execute(INSERT)
     await receiver.wait_for(1)
     # Match only on the loop: its last error may have come from a terminated idle session instead of the login.
-    await replica.event("database_back", loop="scout")
+    await replica.event("database_back", loop="poll")
     assert await replica.stop() == 0
 
 

@@ -48,9 +48,9 @@ async def assert_logged_once(replica: Replica, event: str, loop: str) -> None:
 @pytest.mark.parametrize(
     ("away", "back", "loop"),
     [
-        ("ALTER TABLE outbox.job RENAME TO other", "ALTER TABLE outbox.other RENAME TO job", "scout"),
-        ("ALTER SCHEMA outbox RENAME TO other", "ALTER SCHEMA other RENAME TO outbox", "scout"),
-        ("ALTER SEQUENCE outbox.idle RENAME TO other", "ALTER SEQUENCE outbox.other RENAME TO idle", "beat"),
+        ("ALTER TABLE outbox.job RENAME TO other", "ALTER TABLE outbox.other RENAME TO job", "poll"),
+        ("ALTER SCHEMA outbox RENAME TO other", "ALTER SCHEMA other RENAME TO outbox", "poll"),
+        ("ALTER SEQUENCE outbox.idle RENAME TO other", "ALTER SEQUENCE outbox.other RENAME TO idle", "heartbeat"),
         (
             "ALTER TABLE outbox.sample DROP CONSTRAINT sample_pkey",
             "ALTER TABLE outbox.sample ADD CONSTRAINT sample_pkey PRIMARY KEY (latest)",
@@ -90,8 +90,8 @@ async def test_missing_privilege_is_logged_once_and_the_replica_recovers(
     replica = await installation.start()
     await assert_delivers(connection)
     async with withdrawn(connection, away, back):
-        await assert_logged_once(replica, "privilege_missing", "scout")
-    await replica.event("database_back", loop="scout", after="privilege_missing")
+        await assert_logged_once(replica, "privilege_missing", "poll")
+    await replica.event("database_back", loop="poll", after="privilege_missing")
     await assert_delivers(connection)
     assert await replica.stop() == 0
 

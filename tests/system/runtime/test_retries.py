@@ -36,19 +36,6 @@ async def run(installation):
 
 
 @pytest.mark.usefixtures("shop")
-async def test_until_idle_run_retries_one_job_early_if_an_older_release_scheduled_the_retries(
-    installation, connection, receiver
-):
-    receiver.responder = status(503)
-    await insert_waiting(connection, jobs=5, status=503)
-
-    assert (await run(installation))["ended"] == "idle"
-
-    assert len(receiver.arrivals) == 1
-    assert await rows(connection, "SELECT DISTINCT status, attempts FROM outbox.job") == [("pending", 3)]
-
-
-@pytest.mark.usefixtures("shop")
 async def test_until_idle_run_does_not_wait_for_early_retries_that_become_due_one_after_another(
     installation, connection, receiver
 ):

@@ -5,7 +5,6 @@ import pytest
 from relay.config.changes import Configuration, changed_keys
 from relay.config.filter_text import read_filter
 from relay.errors import ConfigError
-from relay.rules.matching.discard import enabled_rules
 from relay.rules.matching.filters import evaluate
 from tests.support.config_loading import Load, LoadErrors
 from tests.support.markdown import snippet
@@ -15,7 +14,7 @@ SHOP = "destinations:\n  shop:\n    url: https://shop.example/\n    signed: fals
 
 def test_discard_rules_are_disabled_by_default(loaded: Load) -> None:
     [shop] = loaded(SHOP).resolved_destinations()
-    assert enabled_rules(shop) == []
+    assert not any((shop.max_age_s, shop.latest_only, shop.filter))
 
 
 def test_rules_example_in_the_docs_works_as_documented(loaded: Load) -> None:

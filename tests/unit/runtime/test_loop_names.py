@@ -25,8 +25,8 @@ async def test_outbox_with_endpoints_has_every_per_database_loop(tmp_path: Path)
     assert set(names) == set(LoopName) - {LoopName.RELOAD, LoopName.DATABASES, LoopName.REGISTRY}
     assert [name for name in names if name.startswith("endpoint_")] == [
         "endpoint_claim",
-        "endpoint_scout",
-        "endpoint_heal",
+        "endpoint_poll",
+        "endpoint_repair",
         "endpoint_chores",
         "endpoint_lapse",
         "endpoint_erasure",

@@ -1,5 +1,5 @@
 -- Returns whether PostgreSQL compresses new large payloads, the algorithm that this session would use, and whether the
--- table has the other settings of compression_enable.sql, which releases 1.17 and 1.18 did not apply.
+-- table has the other settings of compression_enable.sql.
 --
 -- locks   none; it reads only the catalog.
 SELECT bool_and(a.attstorage IN ('x', 'm')) AS is_enabled,

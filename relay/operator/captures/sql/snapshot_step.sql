@@ -3,7 +3,5 @@
 --
 -- locks   the snapshot's row in outbox.snapshot; FOR SHARE on the rows sent, without waiting for locked rows.
 -- index   the table's primary key.
-SELECT s.sent, s.sent_now, s.locked, s.restarted, s.finished,
-       -- The command does not require the latest schema version, and earlier versions lack this column.
-       coalesce((to_jsonb(s) ->> 'held')::bigint, 0) AS held
+SELECT s.sent, s.sent_now, s.locked, s.restarted, s.finished, s.held
   FROM outbox.snapshot_step(%(id)s::oid, %(destination)s::text, %(limit)s::integer) s

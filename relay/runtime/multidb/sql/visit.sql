@@ -7,9 +7,8 @@
 -- than `maintenance_every_s`, and when the connection reaches a different database or a restarted server.
 --
 -- The `findings` parameter contains the problems that this replica has found with itself, or null. They expire together
--- with the visit (last_visit.sql). Until the previous replica's visit expires, the `findings` column also keeps two
--- facts about that replica. One is its version, if different (for visitors.sql). The other is its destinations and
--- endpoints, unless this replica serves all of them too (for last_visit.sql).
+-- with the visit (last_visit.sql). Until the previous replica's visit expires, the `findings` column also keeps that
+-- replica's destinations and endpoints, unless this replica serves all of them too (for last_visit.sql).
 --
 -- `incidents_due` is true if this replica should run the incident check, which does not wake the database.
 -- `read_only` feeds the metric while no heartbeat does.
@@ -30,11 +29,6 @@ VALUES (%(name)s::text, %(version)s, %(every_s)s::float8, %(destinations)s::text
        destinations = excluded.destinations, endpoints = excluded.endpoints,
        findings = (SELECT coalesce(jsonb_object_agg(f.key, f.value), '{}')
                      FROM jsonb_each(v.findings || CASE
-                              WHEN v.version = excluded.version OR v.seen_by = excluded.seen_by THEN '{}'
-                              ELSE jsonb_build_object(concat(v.seen_by, ' ', v.version), jsonb_build_object(
-                                       'findings', '[]'::jsonb, 'name', v.seen_by, 'version', v.version,
-                                       'until', extract(epoch FROM v.seen_at) + 2 * v.every_s + 30))
-                          END || CASE
                               WHEN v.seen_by = excluded.seen_by
                                 OR v.destinations <@ excluded.destinations AND v.endpoints <= excluded.endpoints THEN '{}'
                               ELSE jsonb_build_object('(serves) ' || md5(ROW(v.destinations, v.endpoints)::text), jsonb_build_object(

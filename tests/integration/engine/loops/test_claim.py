@@ -43,7 +43,7 @@ class ClaimLoop(PolicyHarness):
 
     async def poll(self) -> None:
         """Runs the poll query and passes its result to the policy, with a reported duration of zero."""
-        first_due, next_due_s, _ = await self._store.first_due()
+        first_due, next_due_s = await self._store.first_due()
         self.policy.on_polled(first_due, next_due_s=next_due_s, took_s=0.0)
 
 

@@ -15,4 +15,4 @@ async def test_replacing_the_only_database_with_an_empty_one_fails_readiness_and
 
     await replica.event("database_unserved", state="unusable")
     assert "relay migrate" in await web.wait_for_response("/readyz", 503)
-    assert (await web.scrape()).value("relay_loop_behind_seconds", loop="scout") > 0
+    assert (await web.scrape()).value("relay_loop_behind_seconds", loop="poll") > 0

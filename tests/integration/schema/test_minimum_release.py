@@ -1,0 +1,82 @@
+"""The migration that ends support for replicas before release 1.20.0."""
+
+import psycopg
+import pytest
+
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
+from relay.database.schema.upgrade import build_script
+from relay.errors import SchemaError
+from tests.support.heartbeats import keep_replicas_alive
+from tests.support.queries import value
+from tests.support.schema.rows import connected
+
+BEFORE = 76
+REPLICA = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
+             VALUES ('one', %s, now(), now() + %s::interval, '{}')"""
+VISIT = """INSERT INTO outbox.visit (seen_by, version, seen_at, every_s, destinations, endpoints)
+           VALUES ('one', %s, now() + %s::interval, 600, '{}', false)"""
+# A replica of release 1.20.0 records the previous visitor like this.
+EARLIER_VISIT = """
+INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints, findings)
+VALUES ('two', '1.20.0', 600, '{}', false, jsonb_build_object('one', jsonb_build_object(
+            'name', 'one', 'version', %s::text, 'until', extract(epoch FROM now() + %s::interval) + 1230)))
+"""
+
+
+@pytest.fixture
+async def owner(new_database):
+    await migrate(new_database, load_migrations()[:BEFORE])
+    async with connected(new_database) as connection:
+        yield connection
+
+
+@pytest.mark.parametrize("record", [REPLICA, VISIT, EARLIER_VISIT], ids=["running", "visiting", "visited earlier"])
+async def test_migration_is_rejected_while_an_older_replica_uses_the_database(new_database, owner, record):
+    await owner.execute(record, ["1.9.3", "0 s"])
+    async with keep_replicas_alive(new_database):
+        with pytest.raises(SchemaError, match=r"one \(1\.9\.3\); stop them"):
+            await migrate(new_database)
+    assert await value(owner, "SELECT max(version) FROM outbox.migration") == BEFORE
+
+
+async def test_script_is_rejected_while_an_older_replica_uses_the_database(owner):
+    await owner.execute(VISIT, ["1.19.1", "0 s"])
+    with pytest.raises(psycopg.errors.ObjectInUse, match=r"one \(1\.19\.1\); stop them"):
+        await owner.execute(build_script(BEFORE).encode())
+
+
+async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_database, owner):
+    await owner.execute(VISIT, ["1.19.1", "0 s"])
+    with pytest.raises(SchemaError) as raised:
+        await migrate(new_database)
+    await owner.execute(str(raised.value).partition("or run: ")[2].encode())
+    assert await migrate(new_database)
+
+
+async def test_migration_accepts_supported_replicas_and_expired_records(new_database, owner):
+    for name, version, seen in [
+        ("killed", "1.19.1", "-16 s"),
+        ("clock set back", "0.1.0", "1 h"),
+        ("b", "1.20.0", "0"),
+    ]:
+        await owner.execute(REPLICA.replace("'one'", "%s"), [name, version, seen])
+    await owner.execute(VISIT, ["1.19.1", "-21 min"])
+    assert await migrate(new_database)
+
+
+async def test_migration_clears_an_idle_flag_that_would_never_expire(new_database, owner):
+    await owner.execute("SELECT setval('outbox.idle', 1)")
+    await migrate(new_database)
+    assert await value(owner, "SELECT last_value FROM outbox.idle") == 0
+
+
+@pytest.mark.parametrize(("ids", "is_kept"), [(19_999, True), (20_000, False)])
+async def test_migration_clears_only_a_truncated_watermark(new_database, owner, ids, is_kept):
+    await owner.execute(
+        "INSERT INTO outbox.sample (taken_by, gauges, mark)"
+        " SELECT 'one', '[]', jsonb_build_object('ids', jsonb_agg(n)) FROM generate_series(1, %s) n",
+        [ids],
+    )
+    await migrate(new_database)
+    assert await value(owner, "SELECT mark IS NOT NULL FROM outbox.sample") == is_kept
