@@ -45,18 +45,15 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     from relay.multidb.sleep_view import SleepView  # noqa: PLC0415
     from relay.web.admin.access import ProxyAuth  # noqa: PLC0415
     from relay.web.admin.app import routes  # noqa: PLC0415
-    from relay.web.admin.local import LocalState  # noqa: PLC0415
     from relay.web.admin.multidb.services import DatabaseServices  # noqa: PLC0415
     from relay.web.admin.service import AdminService  # noqa: PLC0415
 
-    local = LocalState(replica.counters, replica.metric_sources().slots)
     pool = partial(create_pool, name="relay web", on_warning=process.report_lost_event, pool_size=2)
     service = partial(
         AdminService,
         replica=process.locked_by,
         destinations=process.destinations,
         settings=lambda: process.settings,
-        local=local,
         viewer_payloads=web.viewer_payloads,
         endpoints=process.endpoint_policy,
         portal=settings.resolved_portal(),
@@ -65,7 +62,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     if settings.database.sleeps:
         readers = replica.sleep_state, replica.gauges, replica.cached_findings
         sleep_view = SleepView(*readers, replica.wake, process.destinations, cap_per_destination)
-    async with local.recording(), contextlib.AsyncExitStack() as stack:
+    async with contextlib.AsyncExitStack() as stack:
         admin: AdminService | DatabaseServices
         if settings.databases.is_present or settings.database.sleeps:
             admin = DatabaseServices(

@@ -14,7 +14,7 @@ from relay.operator.status.audit_log import Operation
 from relay.operator.status.traffic import PERIODS, Step
 from relay.text.times import TimeRange
 from relay.web.admin import api_inputs as inputs
-from relay.web.admin import deprecated, params
+from relay.web.admin import params
 from relay.web.admin.current import DatabaseHandlers
 from relay.web.admin.inputs import ChangeBody, IdParams, schema_doc
 from relay.web.admin.operation import Caller, InlineSchema, get, post
@@ -31,8 +31,6 @@ _BULK_DESCRIPTION = (
 @dataclass(frozen=True)
 class _Traffic(InlineSchema):
     steps: Annotated[list[Step], schema_doc(minItems=24, maxItems=168)]
-    replica: deprecated.Replica
-    minutes: deprecated.Minutes
 
 
 @dataclass(frozen=True)
@@ -56,16 +54,16 @@ class _MoreKey(InlineSchema):
 
 
 #: Maps a response type to the extra keys that handlers add to its JSON, so that the OpenAPI document lists them.
-ADDED_KEYS: dict[type, type] = {Report: _MoreKey, **deprecated.ADDED_KEYS}
+ADDED_KEYS: dict[type, type] = {Report: _MoreKey}
 
 
 class Api(DatabaseHandlers):
     """The API's routes for the outbox and its jobs."""
 
-    @get("/v1/status", "status", returns=Overview)
-    async def status(self) -> dict[str, Any]:
+    @get("/v1/status", "status")
+    async def status(self) -> Overview:
         """Findings, destinations, longest-waiting entities, unrouted jobs and replicas."""
-        return deprecated.status(self._service, await self._service.overview())
+        return await self._service.overview()
 
     @get("/v1/traffic", "traffic")
     async def traffic(self, parameters: inputs.TrafficParams) -> _Traffic:
@@ -76,8 +74,7 @@ class Api(DatabaseHandlers):
         """
         params.get_choice(vars(parameters), "period", PERIODS)
         destination = params.get_text(vars(parameters), "destination")
-        steps = await self._service.traffic(parameters.period, destination)
-        return _Traffic(steps, self._service.replica, self._service.local.minutes(destination))
+        return _Traffic(await self._service.traffic(parameters.period, destination))
 
     @get("/v1/dead", "listDead", implied_filters=_DEAD)
     async def dead(self, parameters: inputs.DeadLetterParams) -> _DeadLetterList:
@@ -115,8 +112,8 @@ class Api(DatabaseHandlers):
         """
         return await self._run_bulk_action("discard", body, caller)
 
-    @get("/v1/jobs", "listJobs", returns=JobPage)
-    async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> JobPage | dict[str, Any]:
+    @get("/v1/jobs", "listJobs")
+    async def jobs(self, parameters: inputs.JobListParams, caller: Caller) -> JobPage:
         """Jobs in any status.
 
         Newest first, except with some values of `status`: pending jobs as they are claimed, blocked and waiting jobs by
@@ -134,19 +131,15 @@ class Api(DatabaseHandlers):
         )
         if after is None:
             page = await self._service.add_open_jobs(page, filters, to_end=True)
-        if "key" not in filters or parameters.idempotency_key:
-            return page
-        if filters.keys() == {"key"} and after is None:
-            page = await deprecated.fall_back_to_id(self._service, page, filters["key"])
-        return await deprecated.jobs(self._service, page)
+        return page
 
-    @get("/v1/jobs/{id}", "job", returns=JobView)
-    async def job(self, parameters: IdParams, caller: Caller) -> dict[str, Any]:
+    @get("/v1/jobs/{id}", "job")
+    async def job(self, parameters: IdParams, caller: Caller) -> JobView:
         """One job, in any status.
 
         `content` and the responses in `failures` are null for the viewer token if `web.viewer_payloads` is false.
         """
-        return await deprecated.job(self._service, await self._service.job(parameters.id, caller.role))
+        return await self._service.job(parameters.id, caller.role)
 
     @post("/v1/jobs/retry", "retry", returns=Report, description=_BULK_DESCRIPTION)
     async def retry(self, body: inputs.RetryBody, caller: Caller) -> dict[str, Any]:

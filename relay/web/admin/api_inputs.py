@@ -68,8 +68,7 @@ class JobListParams(_Filters, _Status):
     key: str = ""
     """An idempotency key. It is searched first among the newest 2,000 jobs, and all jobs that are neither done nor
     discarded; `complete` is false if there are more. The cursor then leads through the older finished jobs, the newest
-    first. Deprecated: if the first request finds nothing, and neither another filter nor `sort` is given, the job with
-    this id is returned. Use `/v1/jobs/{id}` for that."""
+    first."""
     payload: str = ""
     """A JSON path of PostgreSQL whose first result in the payload is neither false nor null, such as `$.customer.id ==
     42`. Needs `since`. One request examines at most 1,000 payloads. `unsearched` in the response counts the jobs

@@ -141,7 +141,7 @@ Cursor = Annotated[str, schema_doc("`cursor` of the previous page.")]
 Since = Annotated[str, schema_doc("Inserted since: ISO 8601, or an age such as 30m, 2h, 7d.")]
 Until = Annotated[str, schema_doc("Inserted until, in the same formats. A date includes its day.")]
 EntityKey = Annotated[str, schema_doc("The same as `entity`.")]
-IdempotencyKey = Annotated[str, schema_doc("The same as `key`, but never taken for a job's id.")]
+IdempotencyKey = Annotated[str, schema_doc("The same as `key`.")]
 TOPIC = schema_doc("A topic, or a pattern such as `order.*`.")
 
 

@@ -27,15 +27,13 @@ _REF_TEMPLATE = "#/components/schemas/{model}"
 # Response keys whose enums may gain values in later releases. Their schemas must allow any value, so that validating
 # clients keep working.
 _OPEN_ENUM_KEYS = frozenset({"code", "kind"})
-# Schema names that differ from their class names. They are public: generated clients name their types after them.
-_RELEASED_SCHEMA_NAMES = {"DeliveryHistory": "Story", "EndpointCounts": "Census", "LearnedLimits": "Learned"}
 _DESCRIPTION = (
     "Disabled unless `web.admin_token`, `web.viewer_token` or `web.endpoints_token` is set. Counts stop at `cap`: a "
     'count of `cap` means "or more". Ages and durations are in seconds, times in ISO 8601 (UTC). Values cover all '
-    "replicas unless described as those of the answering replica. Unknown query parameters are ignored, and of a "
-    "repeated one the last counts. These are refused with 400, unless the name begins with `_`: a misspelling of a "
-    "known parameter; a field that limits a change, such as `dry_run`, in the query instead of the body; and any "
-    "parameter of a change that names neither `ids` nor one thing in its path."
+    "replicas unless described otherwise. Unknown query parameters are ignored, and of a repeated one the last "
+    "counts. These are refused with 400, unless the name begins with `_`: a misspelling of a known parameter; a field "
+    "that limits a change, such as `dry_run`, in the query instead of the body; and any parameter of a change that "
+    "names neither `ids` nor one thing in its path."
 )
 _TAGS = [
     {"name": "read", "description": "Needs the admin token or the viewer token."},
@@ -219,10 +217,6 @@ class _SchemaGenerator(GenerateJsonSchema):
             "required": list(properties),
             "properties": properties,
         }
-
-    def normalize_name(self, name: str) -> str:
-        """Returns the component schema name for a class name."""
-        return super().normalize_name(_RELEASED_SCHEMA_NAMES.get(name, name))
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         """Stops pydantic from generating a title for each field."""

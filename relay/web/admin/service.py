@@ -50,7 +50,6 @@ from relay.operator.status.vacuum import VacuumHolder
 from relay.operator.timers import timer_list_command
 from relay.operator.trials.ping import Pinged, PingRequest, ping, preview_ping, record_ping
 from relay.text.commands import scope_to_database
-from relay.web.admin.local import LocalState
 from relay.web.admin.params import (
     format_position,
     get_cursor,
@@ -148,7 +147,6 @@ class AdminService:
         *,
         replica: str,
         destinations: Mapping[str, Destination],
-        local: LocalState,
         settings: Callable[[], Settings | None] = lambda: None,
         viewer_payloads: bool = True,
         endpoints: EndpointPolicy | None = None,
@@ -160,7 +158,6 @@ class AdminService:
         self._endpoint_max_attempts = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
         self._viewer_payloads = viewer_payloads
         self.replica = replica
-        self.local = local
         self._database = database
         #: Public for pages that query the database directly instead of through this service.
         self.database = database
@@ -471,9 +468,9 @@ class AdminService:
         await record_ping(self._database, pinged, actor=actor, why=why)
         return pinged
 
-    async def audit_entries(self, destination: str | None = None, *, job_id: int | None = None) -> list[Operation]:
-        """Returns the newest MAX_AUDIT_ENTRIES audit log entries, optionally for one destination or job."""
-        return await audit_log(self._database, destination=destination, job_id=job_id, limit=MAX_AUDIT_ENTRIES)
+    async def audit_entries(self, destination: str | None = None) -> list[Operation]:
+        """Returns the newest MAX_AUDIT_ENTRIES audit log entries, optionally for one destination."""
+        return await audit_log(self._database, destination=destination, job_id=None, limit=MAX_AUDIT_ENTRIES)
 
     async def captures(self, role: Role | None) -> CaptureList:
         """Returns the tables that have change data capture."""

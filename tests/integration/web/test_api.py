@@ -52,7 +52,6 @@ async def test_every_response_matches_the_openapi_document(
         ("GET", "v1/dead?limit=2", None),
         ("GET", "v1/jobs", None),
         ("GET", "v1/jobs?key=dead-1", None),
-        ("GET", f"v1/jobs?key={seeded.done}", None),
         ("GET", "v1/jobs?status=dead&destination=billing&limit=2", None),
         *(("GET", f"v1/jobs/{job_id}", None) for job_id in ids),
         ("POST", "v1/dead/redrive", {"ids": ids, "dry_run": True, "force": True, "delivered": True}),

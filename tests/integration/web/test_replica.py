@@ -39,17 +39,11 @@ async def test_running_replica_reports_its_deliveries_and_breaker_states(
         async with web.client(f"http://127.0.0.1:{port}/admin/api/v1", **headers) as program:
             status = (await program.get("/status")).json()
             login = (await program.get(f"http://127.0.0.1:{port}/relay/")).headers["location"]
-            traffic = (await program.get("/traffic?destination=billing")).json()
     destinations = {each["status"]["name"]: each for each in status["destinations"]}
     assert login == "/relay/login?next=%2Frelay%2F"
     assert status["here"] == started["replica"]
     assert destinations["billing"]["status"]["condition"]["breaker"] == "closed"
     assert destinations["closed"]["status"]["condition"]["breaker"] in {"open", "half_open"}
-    assert (destinations["billing"]["breaker"], destinations["billing"]["success_ratio"]) == ("closed", 1)
-    assert destinations["closed"]["breaker"] in {"open", "half_open"}
-    assert destinations["closed"]["success_ratio"] == 0
-    assert traffic["replica"] == started["replica"]
-    assert sum(minute["delivered"] for minute in traffic["minutes"]) == 20
     assert await replica.stop() == 0
     # At shutdown, the replica records the deliveries made since the last sample.
     cursor = await connection.execute("SELECT sum(delivered) FROM outbox.traffic WHERE step = 'hour'")

@@ -1,6 +1,7 @@
 """Unknown query parameters are ignored, unless ignoring them could select the wrong jobs."""
 
 import httpx
+import pytest
 
 from tests.integration.web.audit import count_audit_entries
 from tests.integration.web.openapi import DOCUMENT
@@ -135,9 +136,12 @@ async def test_api_accepts_entity_key_and_idempotency_key_as_filter_aliases(
             assert found == await get(path, entity=job["entity_key"]) != await get(path)
 
 
-async def test_idempotency_key_filter_never_matches_a_job_id(dashboard: ServedDashboard, seeded: Seeded) -> None:
+@pytest.mark.parametrize("name", ["key", "idempotency_key"])
+async def test_idempotency_key_filter_never_matches_a_job_id(
+    dashboard: ServedDashboard, seeded: Seeded, name: str
+) -> None:
     async with dashboard.api_client(TOKENS["viewer"]) as program:
-        page = await program.get("/admin/api/v1/jobs", params={"idempotency_key": seeded.heads[0]})
+        page = await program.get("/admin/api/v1/jobs", params={name: seeded.heads[0]})
     assert page.json()["jobs"] == []
 
 

@@ -17,11 +17,9 @@ from relay.model.endpoints import EndpointPolicy
 from relay.multidb.directory import Directory
 from relay.multidb.sleep_view import SleepView
 from relay.runtime.startup import create_pool
-from relay.telemetry.counters import Counters
 from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import routes
 from relay.web.admin.guard import FORM_TOKEN
-from relay.web.admin.local import LocalState
 from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.service import AdminService
 from relay.web.server import serve
@@ -43,7 +41,6 @@ class ServedDashboard:
     origin: str = ""
     #: The connection pool, if the dashboard serves a single database.
     connections: Database | None = None
-    counters: Counters = field(default_factory=lambda: Counters(["billing", "search"]))
     destinations: dict[str, Destination] = field(
         default_factory=lambda: {
             name: Destination(name, "http://127.0.0.1:9/", retry=RetryPolicy(max_attempts=3))
@@ -65,7 +62,6 @@ class ServedDashboard:
             AdminService,
             replica=_REPLICA,
             destinations=self.destinations,
-            local=LocalState(self.counters, list),
             portal=resolve_portal(PortalSection(url=portal_url), []),
             **options,
         )

@@ -7,10 +7,7 @@ from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.multidb.summary import DatabaseList
 from relay.web.admin.operation import get
 
-DESCRIPTION = (
-    "This relay has several databases. Ids and tenants count within one of them. The values of the answering replica, "
-    "such as `breaker`, `success_ratio` and `minutes`, cover all its databases together."
-)
+DESCRIPTION = "This relay has several databases. Ids and tenants count within one of them."
 
 
 class DatabaseParams(Input):
