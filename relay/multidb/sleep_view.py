@@ -22,8 +22,6 @@ class SleepView:
     cached_findings: Callable[[str], CachedFindings]
     wake: Callable[[str], object]
     configured: Collection[str]
-    #: Returns the value at which the gauges' job counts are capped, given the number of destinations.
-    cap_per_destination: Callable[[int], int]
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,6 @@ from functools import partial
 
 from starlette.routing import BaseRoute
 
-from relay.maintenance.gauges import cap_per_destination
 from relay.runtime.replica import Replica
 from relay.runtime.startup import create_pool
 from relay.telemetry import event, prometheus
@@ -61,7 +60,7 @@ async def _dashboard(replica: Replica) -> AsyncIterator[Sequence[BaseRoute]]:
     sleep_view = None
     if settings.database.sleeps:
         readers = replica.sleep_state, replica.gauges, replica.cached_findings
-        sleep_view = SleepView(*readers, replica.wake, process.destinations, cap_per_destination)
+        sleep_view = SleepView(*readers, replica.wake, process.destinations)
     async with contextlib.AsyncExitStack() as stack:
         admin: AdminService | DatabaseServices
         if settings.databases.is_present or settings.database.sleeps:

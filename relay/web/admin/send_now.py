@@ -50,10 +50,7 @@ class SendNowPages(Pages):
         if status.paused_why is not None:
             raise HTTPException(409, f"{name} is paused ({status.paused_why}); resume it first")
         registry = await self._service.registry(name, actor=session.actor)
-        if "ids" in form:
-            ids, more = parse_ids([text for text in form["ids"].split(",") if text]), form.get("more") == "1"
-        else:  # the form was rendered by a replica of an older release, which does not include ids
-            ids, more = await self._service.retrying_job_ids(name, topic)
+        ids, more = parse_ids([text for text in form.get("ids", "").split(",") if text]), form.get("more") == "1"
         reset_attempts = form.get("reset_attempts") == "1"
         report = await self._service.run_bulk_action(
             "retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts

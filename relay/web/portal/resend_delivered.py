@@ -63,12 +63,11 @@ class ResendDeliveredPages(Pages):
             raise HTTPException(400, "Enter a start time for the delivered events to resend.")
         scope, name, selection = self.scope(request), request.path_params["endpoint"], _parse_range(request)
         resent, cursor, is_finished, is_overtaken = 0, self.cursor(request), False, False
-        if request.field("revision"):  # absent if an older release rendered the form
-            current = await self._load_confirmation(request, cursor)
-            if request.field("revision") != current.revision:
-                return await self._page(request, current, cursor, outdated="changed")
-            if not set(current.warnings) <= set(request.field("warned").split()):
-                return await self._page(request, current, cursor, outdated="new_warning")
+        current = await self._load_confirmation(request, cursor)
+        if request.field("revision") != current.revision:
+            return await self._page(request, current, cursor, outdated="changed")
+        if not set(current.warnings) <= set(request.field("warned").split()):
+            return await self._page(request, current, cursor, outdated="new_warning")
         for _ in range(resending_delivered.MAX_BATCHES):
             try:
                 batch = await resending_delivered.resend_delivered(scope, name, selection, cursor)

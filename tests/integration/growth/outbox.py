@@ -33,6 +33,7 @@ from tests.support.endpoints.policy import POLICY
 from tests.support.installation import Installation
 from tests.support.receiver import Receiver
 from tests.support.web import dashboard, portal
+from tests.support.web.forms import hidden_fields
 
 _LINK_TO_MORE = re.compile(r'href="[^"?]*\?([^"]*\b(?:cursor|after)=[^"]*)"')
 
@@ -131,7 +132,11 @@ class Outbox:
     def _portal(self, case: Case) -> list[list[Execution]]:
         method, path = case.line.format_map(self.names).split(" ", 1)
         path = re.sub(r"/events/(\d+)", lambda found: portal.event(int(found[1])), path)
-        send = self._customer.get if method == "GET" else partial(self._customer.post, fields=self._fields(case))
+        fields = self._fields(case)
+        if method == "POST" and "?" in path:  # the query selects a preview, which the form confirms
+            fields |= hidden_fields(self.loop.call(self._customer.get, path))
+            path = path.partition("?")[0]
+        send = self._customer.get if method == "GET" else partial(self._customer.post, fields=fields)
         return self._requests(send, path)
 
     def _fields(self, case: Case) -> dict[str, object]:

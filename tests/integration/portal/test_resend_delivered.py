@@ -14,6 +14,7 @@ from relay.web.portal import templating
 from tests.support.endpoints.policy import POLICY
 from tests.support.endpoints.rows import DONE, create_endpoint, deliver_pending, delivered_ago, job
 from tests.support.queries import value
+from tests.support.web.forms import hidden_fields
 from tests.support.web.portal import text
 
 QUEUED = "SELECT count(*) FROM outbox.job WHERE status = 'pending'"
@@ -31,8 +32,8 @@ async def path(acme, connection):
     return f"/endpoints/{name}/resend/delivered"
 
 
-def hidden_fields(page):
-    return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page.text))
+async def preview_and_resend(customer, path):
+    return await customer.post(path, hidden_fields(await customer.get(f"{path}?since=6h")))
 
 
 async def test_preview_shows_the_count_the_history_and_the_deduplication_note(customer, path, connection):
@@ -63,7 +64,7 @@ async def test_result_warns_about_a_new_event_that_was_delivered_between_batches
 
     monkeypatch.setattr(resending, "MAX_JOBS", 3)
     monkeypatch.setattr(resending_delivered, "resend_delivered", resend_then_deliver)
-    page = text(await customer.post(path, {"since": "6h"}))
+    page = text(await preview_and_resend(customer, path))
     assert re.search(r"4 events will be sent again.*old data could arrive last", page)
 
 
@@ -73,7 +74,7 @@ def test_every_warning_code_has_a_text():
 
 
 async def test_customer_stops_a_resend_after_a_warning(customer, path, connection):
-    await customer.post(path, {"since": "6h"})
+    await preview_and_resend(customer, path)
     stop = path.replace("/delivered", "/stop")
     assert "may be left in an old state" in await customer.read(stop)
     assert await value(connection, QUEUED) == 3
@@ -91,7 +92,7 @@ async def test_event_list_shows_a_refused_resend(customer, connection, verb, cou
 
 async def test_resend_tab_continues_an_unfinished_resend_until_it_is_finished(customer, path, connection):
     await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
-    await customer.post(path, {"since": "6h"})
+    await preview_and_resend(customer, path)
     await deliver_pending(connection)
     await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
     tab = path.removesuffix("/delivered")
@@ -128,7 +129,7 @@ async def test_one_confirmation_resends_the_previewed_selection_in_batches(custo
 
 async def test_resend_keeps_its_position_while_the_hourly_limit_is_reached(customer, path, connection):
     await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
-    page = await customer.post(path, {"since": "6h"})
+    page = await preview_and_resend(customer, path)
     assert re.search(r"2 events will be sent again.*Selected\s*1 event.*limit of 0 events", text(page))
     page = await customer.post(path, hidden_fields(page))
     await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
@@ -176,7 +177,7 @@ async def test_resend_to_another_endpoint_does_not_outdate_a_preview(acme, custo
     await connection.execute("INSERT INTO outbox.job (tenant, topic, payload) VALUES ('acme', 'order.paid', '{}')")
     await deliver_pending(connection)
     form = hidden_fields(await customer.get(f"{path}?since=6h"))
-    assert "1 event will be" in text(await customer.post(f"/endpoints/{other}/resend/delivered", {"since": "6h"}))
+    assert "1 event will be" in text(await preview_and_resend(customer, f"/endpoints/{other}/resend/delivered"))
     assert "4 events will be sent again" in text(await customer.post(path, form))
 
 
@@ -189,6 +190,6 @@ async def test_warning_that_arises_after_the_preview_is_shown_before_resending(c
     assert "2 events will be sent again" in text(await customer.post(path, hidden_fields(page)))
 
 
-async def test_form_from_an_older_release_resends_its_range(customer, path, connection):
-    await customer.post(path, {"since": "2020-01-01T00:00", "until": "2020-03-01T00:00", "topic": "order.paid"})
-    assert await value(connection, QUEUED) == 1
+async def test_form_without_a_preview_resends_nothing(customer, path, connection):
+    page = await customer.post(path, {"since": "6h"})
+    assert (page.status_code, await value(connection, QUEUED)) == (409, 0)

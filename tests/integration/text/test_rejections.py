@@ -55,7 +55,7 @@ async def test_api_rejects_a_json_path_that_cannot_be_evaluated(world: TextEnvir
 
 @pytest.mark.parametrize(("name", "time"), [("’", "2021-02-01 00:00:00"), ("a", "2021-02-29 00:00:00")])
 async def test_api_rejects_a_tampered_cursor(world: TextEnvironment, name: str, time: str) -> None:
-    cursor = base64.urlsafe_b64encode(json.dumps([1, name, "", 1, False, time]).encode()).decode()
+    cursor = base64.urlsafe_b64encode(json.dumps([[1, name, "", 1, False, time], "claim", None]).encode()).decode()
     response = await world.admin.get("/admin/api/v1/jobs", params={"status": "pending", "cursor": cursor})
     assert (response.status_code, response.json()) == (400, {"error": "cursor: invalid pagination cursor"})
 

@@ -12,6 +12,7 @@ from relay.web.admin.guard import FORM_TOKEN
 from tests.integration.web.pages import buttons, remedies
 from tests.support.queries import column, one
 from tests.support.web.dashboard import TOKENS, form_token
+from tests.support.web.forms import hidden_fields
 from tests.support.web.incident import TRACE_ID, record_incident
 
 pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
@@ -191,7 +192,7 @@ async def test_failing_topic_problem_shows_job_counts_and_a_button_to_retry_the_
     await connection.execute("UPDATE outbox.job SET topic = 'order.refunded' WHERE id = 3")
     preview = await admin.get(button)
     assert "7 failed jobs with topic order.paid would become due immediately" in preview.text
-    sent = await admin.post(button.split("?")[0], data={FORM_TOKEN: form_token(preview), "topic": "order.paid"})
+    sent = await admin.post(button.split("?")[0], data=hidden_fields(preview))
     assert sent.status_code == 303
     assert await column(connection, "SELECT id FROM outbox.job WHERE run_at > now() AND status = 'pending'") == [3]
     assert await column(connection, "SELECT name FROM outbox.destination WHERE resumed_at IS NOT NULL") == ["billing"]
@@ -201,7 +202,7 @@ async def test_retry_now_button_for_a_topic_without_jobs_does_not_retry_other_to
     await record_incident(connection, repaired=False)
     await connection.execute("UPDATE outbox.job SET run_at = now() + interval '1 min' WHERE status = 'pending'")
     path = "/admin/destinations/billing/send"
-    await admin.post(path, data={FORM_TOKEN: form_token(await admin.get(path)), "topic": "order.refunded"})
+    await admin.post(path, data=hidden_fields(await admin.get(f"{path}?topic=order.refunded")))
     assert await column(connection, "SELECT id FROM outbox.job WHERE run_at <= now() AND status = 'pending'") == []
 
 
@@ -236,7 +237,7 @@ async def test_retry_now_button_can_reset_the_attempts_of_a_job_already_due_for_
     await record_incident(connection, repaired=False)
     await connection.execute(_EARLY_TRY_DUE)
     path = "/admin/destinations/billing/send"
-    await admin.post(path, data={FORM_TOKEN: form_token(await admin.get(path)), "reset_attempts": "1"})
+    await admin.post(path, data=hidden_fields(await admin.get(path)) | {"reset_attempts": "1"})
     assert await column(connection, "SELECT attempts FROM outbox.job WHERE id = 3") == [0]
 
 

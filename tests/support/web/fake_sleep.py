@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass, field
 
-from relay.maintenance.gauges import cap_per_destination
 from relay.model.multidb import CachedFindings, SleepState
 from relay.multidb.sleep_view import SleepView
 from relay.telemetry.counters import Gauge
@@ -25,5 +24,4 @@ class FakeSleepSource:
             lambda name: self.findings.get(name, CachedFindings()),
             self.woken.append,
             ["billing", "search"],
-            cap_per_destination,
         )

@@ -45,7 +45,7 @@ class Cursor(NamedTuple):
     """A keyset pagination cursor: the scan and the position from which a search continues."""
 
     position: Position
-    #: The name of the scan that the position belongs to. None in cursors from version 1.13.0 or the tenant API.
+    #: The name of the scan that the position belongs to. None in cursors of the tenant API.
     scan: str | None = None
     #: Preserves `Facts.boundary_id`, so that every page uses the same plan.
     boundary_id: int | None = None
@@ -71,15 +71,12 @@ def parse_cursor(text: str) -> Cursor:
         match json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))):
             case [list(position), str(scan), boundary_id]:
                 return Cursor(_parse_position(*position), scan, None if boundary_id is None else _parse_id(boundary_id))
-            case list(values):  # version 1.13.0's flat format: the position fields, then an optional boundary id
-                return Cursor(_parse_position(*values[:6]), None, *map(_parse_id, values[6:]))
     except (ValueError, TypeError, AttributeError, RecursionError):
         pass
     raise ValueError("invalid pagination cursor")
 
 
 def _parse_position(job_id: Any, destination: Any, entity_key: Any, priority: Any, retry: Any, run_at: Any) -> Position:
-    destination, entity_key = destination or "", entity_key or ""
     if b"\0" in (destination + entity_key).encode() or not -1 <= priority <= 3:
         raise ValueError
     if run_at not in {"-infinity", "infinity"}:

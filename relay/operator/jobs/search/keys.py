@@ -9,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 
 from relay.database.connection.pool import Database
-from relay.model.delivery import MAX_ID
 from relay.operator.jobs.search.cursor import Cursor, Order, Position, parse_cursor
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
@@ -44,9 +43,7 @@ async def list_by_key(
     if has_tenant_index(query, await load_facts(database, query)):
         return await read_page(query)
     [likely], [history] = _plan_likely(query, Facts()), _plan_history(query, Facts())
-    # Cursors from version 1.13.0 have no scan name. In those cursors, a `boundary_id` of MAX_ID identifies the history
-    # scan, which covers the older finished jobs.
-    if cursor and (cursor.scan == history.name or cursor.boundary_id == MAX_ID):
+    if cursor and cursor.scan == history.name:
         return await read_page(query, planner=_plan_history)
 
     by_key = JobQuery(Selection(idempotency_key=query.selection.idempotency_key))

@@ -220,19 +220,13 @@ def resume(scans: list[Scan], cursor: Cursor | None) -> list[Scan]:
     """Returns the part of a plan that follows the cursor. Raises CursorMismatchError for another plan's cursor."""
     if cursor is None:
         return scans
-    name = cursor.scan or _infer_scan(scans, cursor).name
+    name = cursor.scan or _infer_scan(scans).name
     for number, scan in enumerate(scans):
         if scan.name == name:
             return [replace(scan, after=cursor.position), *scans[number + 1 :]]
     raise CursorMismatchError
 
 
-def _infer_scan(scans: list[Scan], cursor: Cursor) -> Scan:
-    """Returns the scan that a cursor without a scan name belongs to."""
-    first, query = scans[0], scans[0].query
-    is_entity_queue = query.selection.entity_key is not None and query.status in _QUEUED and query.sort is None
-    if is_entity_queue and first.order in {Order.CLAIM, Order.NEWEST}:
-        raise CursorMismatchError  # version 1.13.0 sorted these lists differently
-    if scans[-1].part == "unordered" and not cursor.position.entity_key:
-        return scans[-1]
-    return first
+def _infer_scan(scans: list[Scan]) -> Scan:
+    """Returns the scan for a cursor of the tenant API, which has no scan name and always points into the first scan."""
+    return scans[0]

@@ -141,19 +141,15 @@ def summarize_sleeping(name: str, asleep: Resting, sleep_view: SleepView, *, ove
         if gauge.destination and gauge.destination != ALL_ENDPOINTS:
             is_capped_flag = gauge.name == "relay.count.capped"
             sample[gauge.destination][f"capped {gauge.state}" if is_capped_flag else gauge.name] += round(gauge.value)
-    cap = sleep_view.cap_per_destination(len(sample))
-    destinations = [_summarize_gauges(destination, values, cap) for destination, values in sorted(sample.items())]
+    destinations = [_summarize_gauges(destination, values) for destination, values in sorted(sample.items())]
     backlog = _sum_backlogs([destination.backlog for destination in destinations]) if gauges else None
     summary = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
     return _add_findings(summary, [finding.in_database(name) for finding in sleep_view.cached_findings(name).findings])
 
 
-def _summarize_gauges(name: str, values: Counter[str], cap: int) -> DestinationSummary:
+def _summarize_gauges(name: str, values: Counter[str]) -> DestinationSummary:
     counts = {count: values[gauge] for count, gauge in _GAUGES.items()}
-    # Replicas of older releases do not report `relay.count.capped`, so also treat a count equal to the cap as capped.
-    capped = sorted(
-        field_name for field_name, count in counts.items() if count == cap or values[f"capped {field_name}"]
-    )
+    capped = sorted(field_name for field_name in counts if values[f"capped {field_name}"])
     age_s = values["relay.backlog.age"] if counts["due"] else None
     late_s = values["relay.backlog.lateness"] or None
     waiting = counts["due"] + counts["retrying"] + counts["blocked"]

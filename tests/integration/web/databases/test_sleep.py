@@ -61,7 +61,11 @@ async def test_database_list_shows_1000_sleeping_databases_without_connecting_to
 
 async def test_state_of_a_sleeping_database_depends_on_cached_problems_and_missed_checks() -> None:
     samples = {
-        "dead": [Gauge("relay.dead.letters", "billing", "", 5_000), Gauge("relay.backlog.blocked", "billing", "", 7)],
+        "dead": [
+            Gauge("relay.dead.letters", "billing", "", 5_000),
+            Gauge("relay.count.capped", "billing", "dead", 1),
+            Gauge("relay.backlog.blocked", "billing", "", 7),
+        ],
         "later": [Gauge("relay.backlog.scheduled", "billing", "", 3)],
     }
     dead = make_finding("dead_letters", "billing", "5,000+ dead letters", "run `relay dead list`")

@@ -1,18 +1,14 @@
-"""Job search result orders and cursors that existing scripts depend on."""
+"""The order of job search results."""
 
-import base64
 import json
 
 import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
-from relay.model.delivery import MAX_ID
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.retries import Retries
 from relay.operator.jobs.search import executor
-from relay.operator.jobs.search.cursor import CursorMismatchError, parse_cursor
-from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
@@ -36,11 +32,6 @@ async def pool(database, connection):
     await connection.execute(JOBS, [RUN_AT])
     async with Database(database, name="test", pool_size=1) as pool:
         yield pool
-
-
-def cursor_of_1_13(job_id, destination="a", entity_key="e", *boundary):
-    values = [job_id, destination, entity_key, 1, True, RUN_AT, *boundary]
-    return parse_cursor(base64.urlsafe_b64encode(json.dumps(values).encode()).decode().rstrip("="))
 
 
 @pytest.mark.parametrize("sort_size", [2, 100], ids=["too many to sort", "sorted"])
@@ -68,38 +59,6 @@ async def test_job_show_command_prints_json_in_id_order_across_batches(installat
     installation.configure({})
     lines = (await installation.command("job", "show", "k", "--json")).output.splitlines()
     assert [json.loads(line)["job"]["id"] for line in lines] == [1, 2, 3, 4, 5, 6, 6 + executor.BATCH_SIZE]
-
-
-@pytest.mark.parametrize(
-    ("query", "position", "expected"),
-    [
-        (JobQuery(), (4,), [3, 2, 1]),
-        (JobQuery(), (2, "a", "e", 4), [6, 5, 1]),
-        (JobQuery(), (0, "b", None, 5), [6]),
-        (JobQuery(sort="oldest"), (MAX_ID, "b", "e", 3), [1, 2]),
-        (JobQuery(status="pending"), (2,), [6, 1, 3, 5]),
-        (JobQuery(status="waiting"), (1, "b"), [3, 6, 5]),
-        (JobQuery(status="waiting"), (6, "a", None), [5]),
-        (JobQuery(Selection(entity_key="e"), "waiting"), (2,), [4, 1, 3]),
-    ],
-)
-async def test_cursor_from_release_1_13_resumes_a_job_list(pool, query, position, expected):
-    page = await list_jobs(pool, query, limit=9, cursor=cursor_of_1_13(*position))
-    assert [job.id for job in page.jobs] == expected
-
-
-async def test_cursor_from_release_1_13_resumes_a_key_lookup_in_finished_jobs(pool, connection):
-    await connection.execute(
-        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now() WHERE id <> 2"
-    )
-    cursor = cursor_of_1_13(4, "a", "e", MAX_ID)
-    page = await list_by_key(pool, JobQuery(Selection(idempotency_key="k")), limit=9, cursor=cursor, to_end=True)
-    assert [job.id for job in page.jobs] == [3, 1]
-
-
-async def test_cursor_from_release_1_13_is_rejected_if_the_sort_order_has_changed(pool):
-    with pytest.raises(CursorMismatchError):
-        await list_jobs(pool, ENTITY_PENDING, limit=9, cursor=cursor_of_1_13(2))
 
 
 async def test_job_list_rejects_a_cursor_from_a_different_sort_order(pool, installation):
