@@ -8,8 +8,9 @@ import pytest
 from relay.operator.endpoints.resending import resend
 from relay.operator.endpoints.secret_rotation import show_secret
 from relay.web.portal.guard import PageRoute
-from tests.support.endpoints.rows import BLOCKING, create_endpoint, job, record_failure
+from tests.support.endpoints.rows import BLOCKING, DONE, create_endpoint, job, record_failure
 from tests.support.queries import rows
+from tests.support.web.forms import hidden_fields
 from tests.support.web.portal import KEYS, Customer, text
 
 OPEN = {"/static", "/", "/open", "/theme.css", "/logo"}
@@ -29,7 +30,11 @@ class Owned:
         path = page.path.format(endpoint=self.endpoint, event=KEYS.encrypt_text(hidden_for, str(self.job_id)))
         if page.method == "GET":
             return await customer.get(path, **headers)
-        return await customer.post(path, {"url": self.url, "topics": "*", "since": "1h"}, **headers)
+        fields = {"url": self.url, "topics": "*", "since": "1h"}
+        if path.endswith("/resend/delivered"):
+            preview = hidden_fields(await customer.get(f"{path}?since=1h"))
+            fields |= {name: preview.get(name, "") for name in ("revision", "warned")}
+        return await customer.post(path, fields, **headers)
 
 
 async def owned_by(scope, connection, receiver) -> Owned:
@@ -68,6 +73,8 @@ async def test_owning_tenant_can_use_every_route(portal, acme, customer, connect
         owned = await owned_by(acme, connection, receiver)
         if page.path.endswith("/retry"):
             await resend(acme, owned.job_id)
+        if page.path.endswith("/resend/delivered"):
+            await job(connection, "acme", DONE)
         response = await owned.ask(customer, page)
         assert response.status_code in {200, 303}, (page, text(response))
 

@@ -19,9 +19,10 @@ from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
 from tests.integration.text.environment import POLICY, TextEnvironment
-from tests.support.endpoints.rows import BLOCKING, create_endpoint, job
+from tests.support.endpoints.rows import BLOCKING, DONE, create_endpoint, job
 from tests.support.web import portal
 from tests.support.web.dashboard import TOKENS
+from tests.support.web.forms import hidden_fields
 from tests.support.web.routes import all_routes
 
 TEXTS = ("Ada’s 🛒", "a\0b")
@@ -194,11 +195,15 @@ async def test_unusual_text_causes_no_internal_error_in_the_portal(
     tenant = f"{method} {path}"
     name, job_id = await owned(world, tenant)
     customer = await world.portal.enter(tenant)
+    fields = {FORM_TOKEN: customer.form_token, "url": world.url, "topics": "*", "since": "1d"}
+    if method == "POST" and path.endswith("/resend/delivered"):
+        await job(world.connection, tenant, DONE)
+        fields |= hidden_fields(await customer.get(f"{path.format(endpoint=name)}?since=1d"))
     asked = Asked(
         method,
         customer.home + path,
         {"endpoint": name, "event": portal.KEYS.encrypt_text(tenant, str(job_id))},
-        {FORM_TOKEN: customer.form_token, "url": world.url, "topics": "*", "since": "1d"},
+        fields,
         headers={"Cookie": f"{COOKIE}={customer.token}", "Origin": portal.ORIGIN},
     )
     await check(customer.client, asked, fields_of(PORTAL_FIELDS, method, path))
