@@ -8,11 +8,12 @@ import contextlib
 import os
 import socket
 from collections.abc import AsyncIterator, Iterator, Sequence
+from typing import Any, ClassVar, cast
 
 import uvicorn
 from starlette.applications import Starlette
 from starlette.routing import BaseRoute
-from starlette.types import ASGIApp
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from relay.errors import ConfigError
@@ -43,16 +44,17 @@ async def serve_portal(
     At the limit, a new connection evicts the connection that has been idle longest. If no connection is idle, the new
     connection is closed.
     """
+    limit = _ConnectionLimit(application, connections, request_s)
 
-    class Protocol(_BoundedProtocol):
-        max_connections, request_timeout_s = connections, request_s
+    class Protocol(_LimitedConnection):
+        _limit = limit
 
-    async with _serve(application, _listen(host, port, "portal"), Protocol) as bound_port:
+    async with _serve(limit, _listen(host, port, "portal"), Protocol) as bound_port:
         yield bound_port
 
 
 @contextlib.asynccontextmanager
-async def _serve(application: ASGIApp, listener: socket.socket, protocol: type[H11Protocol]) -> AsyncIterator[int]:
+async def _serve(application: ASGIApp, listener: socket.socket, protocol: type[asyncio.Protocol]) -> AsyncIterator[int]:
     config = uvicorn.Config(
         application,
         lifespan="off",
@@ -90,56 +92,111 @@ def _listen(host: str, port: int, section: str) -> socket.socket:
         ) from error
 
 
-class _BoundedProtocol(H11Protocol):
-    """Adds a connection limit and a request timeout, both of which uvicorn's HTTP protocol lacks.
+class _ConnectionLimit:
+    """Tracks a server's open connections. As ASGI middleware, it tells each connection when it is busy or idle.
 
-    This relies on undocumented members of uvicorn's protocol class; see docs/design/libraries.md.
+    uvicorn's `limit_concurrency` is no substitute: it responds with 503, and never closes a silent connection.
     """
 
-    max_connections: int
-    request_timeout_s: float
-    _deadline: asyncio.TimerHandle
-    idle_since: float | None = None
+    def __init__(self, application: ASGIApp, max_connections: int, request_timeout_s: float) -> None:
+        self._application = application
+        self._max_connections = max_connections
+        self.request_timeout_s = request_timeout_s
+        self._open = set["_LimitedConnection"]()
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        self._deadline = self.loop.call_later(self.request_timeout_s, transport.abort)
-        if len(self.connections) > self.max_connections:
-            self._evict_connection()
+    def add(self, new: "_LimitedConnection") -> None:
+        """Counts a new connection. Over the limit, aborts the longest idle connection, or `new` if none is idle."""
+        self._open.add(new)
+        if len(self._open) > self._max_connections:
+            idle = {each: each.idle_since for each in self._open if each.idle_since is not None}
+            evicted = min(idle, key=idle.__getitem__, default=new)
+            evicted.abort()
+            # Remove it immediately, because more connections can arrive before its `connection_lost` is called.
+            self.discard(evicted)
+
+    def discard(self, connection: "_LimitedConnection") -> None:
+        """Stops counting a connection."""
+        self._open.discard(connection)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # ASGI identifies a request's connection only by the addresses of its two ends.
+        addresses = scope["client"], scope["server"]
+        connection = next((each for each in self._open if each.addresses == addresses), None)
+        if connection is None:  # the client has already disconnected
+            await self._application(scope, receive, send)
+            return
+
+        async def send_and_track(message: Message) -> None:
+            await send(message)
+            if message["type"] == "http.response.body" and not message.get("more_body"):
+                connection.end_request()
+
+        # A pipelined request starts without new data from the client.
+        connection.start_request()
+        await self._application(scope, receive, send_and_track)
+
+
+class _LimitedConnection(asyncio.Protocol):
+    """Wraps uvicorn's HTTP protocol to add a connection limit and a request timeout, both of which it lacks."""
+
+    _limit: ClassVar[_ConnectionLimit]
+    _transport: asyncio.Transport
+    _deadline: asyncio.TimerHandle
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        self._http: asyncio.Protocol = H11Protocol(*args, **kwargs)
+        self._loop = asyncio.get_running_loop()
+        #: The host and port of the client and of the server.
+        self.addresses: tuple[object, ...] = ()
+        self.idle_since: float | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        # An address is None if the client has already reset the connection.
+        ends = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
+        self.addresses = tuple(end and end[:2] for end in ends)
+        self._deadline = self._loop.call_later(self._limit.request_timeout_s, self.abort)
+        self._http.connection_made(transport)
+        self._limit.add(self)
 
     def data_received(self, data: bytes) -> None:
-        if self.idle_since is not None:
-            self.idle_since = None
-            self._abort_in(self.request_timeout_s)
-        super().data_received(data)
+        self.start_request()
+        self._http.data_received(data)
 
-    def on_response_complete(self) -> None:
-        super().on_response_complete()
-        # uvicorn starts no keep-alive timer if the connection is closing or the next request has already arrived.
-        is_idle = self.timeout_keep_alive_task is not None
-        self.idle_since = self.loop.time() if is_idle else None
-        # Idle connections need a deadline too: uvicorn's graceful close hangs if the client never reads the response.
-        self._abort_in(self.request_timeout_s + (_KEEP_ALIVE_S if is_idle else 0))
+    def eof_received(self) -> bool | None:
+        return self._http.eof_received()
+
+    def pause_writing(self) -> None:
+        self._http.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._http.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
-        super().connection_lost(exc)
+        self._limit.discard(self)
+        self._http.connection_lost(exc)
+
+    def start_request(self) -> None:
+        """Starts the request timeout if the connection was idle. Additional data does not extend the timeout."""
+        if self.idle_since is not None:
+            self.idle_since = None
+            self._abort_in(self._limit.request_timeout_s)
+
+    def end_request(self) -> None:
+        """Marks the connection as idle, unless it is closing. A closing connection keeps its request's deadline."""
+        if not self._transport.is_closing():
+            self.idle_since = self._loop.time()
+            # Idle connections need a deadline too: uvicorn's graceful close hangs if the client never reads.
+            self._abort_in(self._limit.request_timeout_s + _KEEP_ALIVE_S)
+
+    def abort(self) -> None:
+        """Closes the connection without waiting for the client to read."""
+        self._transport.abort()
 
     def _abort_in(self, seconds: float) -> None:
         self._deadline.cancel()
-        self._deadline = self.loop.call_later(seconds, self.transport.abort)
-
-    def _evict_connection(self) -> None:
-        """Aborts the connection that has been idle longest, or this new connection if none is idle."""
-        idle = {
-            connection: connection.idle_since
-            for connection in self.connections
-            if isinstance(connection, _BoundedProtocol) and connection.idle_since is not None
-        }
-        evicted = min(idle, key=idle.__getitem__, default=self)
-        evicted.transport.abort()
-        # Remove it immediately, because more connections can arrive before its `connection_lost` is called.
-        self.connections.discard(evicted)
+        self._deadline = self._loop.call_later(seconds, self.abort)
 
 
 class _Server(uvicorn.Server):

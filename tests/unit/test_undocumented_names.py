@@ -5,10 +5,6 @@ import importlib.util
 import pkgutil
 
 import pytest
-import uvicorn
-from starlette.applications import Starlette
-from uvicorn.protocols.http.h11_impl import H11Protocol
-from uvicorn.server import ServerState
 
 NAMES = (
     "psycopg:AsyncConnection.wait",
@@ -19,9 +15,9 @@ NAMES = (
     "psycopg.waiting:Wait.R",
     "psycopg.waiting:Wait.RW",
     *(f"psycopg.adapt:Transformer.{name}" for name in ("dump_sequence", "set_pgresult", "load_rows")),
+    "uvicorn.protocols.http.h11_impl:H11Protocol",
     # The relay overrides these methods, so their removal from the library would otherwise go unnoticed.
     "uvicorn:Server.capture_signals",
-    "uvicorn.protocols.http.h11_impl:H11Protocol.on_response_complete",
     "opentelemetry.sdk.metrics.export:MetricExporter.export",
 )
 # The relay builds or copies these OpenTelemetry dataclasses to add its histograms to an export.
@@ -51,9 +47,3 @@ def test_opentelemetry_export_dataclass_still_starts_with_the_expected_fields(na
 
 def test_httpx_cli_module_that_the_relay_blocks_from_loading_still_exists() -> None:
     assert importlib.util.find_spec("httpx._main") is not None
-
-
-@pytest.mark.parametrize("name", ["connections", "loop", "timeout_keep_alive_task", "transport"])
-async def test_uvicorn_h11_protocol_still_has_the_attributes_that_the_relay_uses(name: str) -> None:
-    config = uvicorn.Config(Starlette(), ws="none", log_config=None)
-    assert hasattr(H11Protocol(config, ServerState(), {}), name)

@@ -1,4 +1,4 @@
-"""Timeouts for idle HTTP connections.
+"""Timeouts and limits for idle and slow HTTP connections.
 
 A load balancer reuses idle connections, and returns 502 if the server closes a connection just as it is reused.
 """
@@ -9,7 +9,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 
 import pytest
 from starlette.applications import Starlette
-from starlette.responses import PlainTextResponse
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from relay.web.server import serve, serve_portal
@@ -103,3 +104,36 @@ async def test_portal_at_its_connection_limit_evicts_the_longest_idle_connection
         assert await first.gets_response()
         async with used_connection(port):
             assert (await first.gets_response(), await second.gets_response()) == (True, False)
+
+
+def test_portal_request_timeout_is_not_extended_by_trickling_data(loop: Loop) -> None:
+    async def trickle() -> bool:
+        async with portal() as port, used_connection(port) as client, used_connection(port) as other:
+            for piece in (REQUEST[:5], REQUEST[5:10]):
+                client.writer.write(piece)
+                # A completed request on another connection ensures that the server has read the piece.
+                assert await other.gets_response()
+                await loop.skip(REQUEST_S * 0.6)
+            return await client.gets_response(REQUEST[10:])
+
+    assert not loop.run_until_complete(trickle())
+
+
+async def test_portal_does_not_evict_a_connection_whose_pipelined_request_is_running() -> None:
+    started, may_finish = asyncio.Event(), asyncio.Event()
+
+    async def slow(_: Request) -> Response:
+        started.set()
+        await may_finish.wait()
+        return PlainTextResponse("ok")
+
+    application = Starlette(routes=[*ROUTES, Route("/slow", slow)])
+    async with (
+        serve_portal(application, host="127.0.0.1", port=0, connections=2, request_s=REQUEST_S) as port,
+        used_connection(port) as busy,
+    ):
+        assert await busy.gets_response(REQUEST + REQUEST.replace(b"/", b"/slow", 1))
+        await started.wait()
+        async with used_connection(port), used_connection(port):
+            may_finish.set()
+            assert await busy.gets_response(b"")
