@@ -103,7 +103,8 @@ def invoke() -> NoReturn:
     except RelayError as error:  # raised if click cannot write its own output, such as --help
         _fail(error)
     except click.ClickException as error:
-        _drop_unlikely_suggestions(error)
+        if isinstance(error, click.NoSuchOption | click.NoSuchCommand):
+            _drop_unlikely_suggestions(error)
         error.show()
         sys.exit(error.exit_code)
     except click.Abort as abort:
@@ -113,13 +114,12 @@ def invoke() -> NoReturn:
         sys.exit(1)
 
 
-def _drop_unlikely_suggestions(error: click.ClickException) -> None:
+def _drop_unlikely_suggestions(error: click.NoSuchOption | click.NoSuchCommand) -> None:
     """Keeps click's suggestions only for typos and abbreviations, so that `unpause` does not suggest `pause`."""
     from relay.text.typos import is_typo  # noqa: PLC0415
 
-    # Older versions of click suggest only options, and have no exception class for unknown commands.
-    typed = getattr(error, "option_name", "") or getattr(error, "command_name", "")
-    if suggestions := getattr(error, "possibilities", None):
+    typed = error.option_name if isinstance(error, click.NoSuchOption) else error.command_name
+    if suggestions := error.possibilities:
         suggestions[:] = [name for name in suggestions if is_typo(typed, name) or name.startswith(typed)]
 
 

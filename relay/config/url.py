@@ -110,20 +110,10 @@ def _parse_url(text: str, *, any_notation: bool = False) -> httpx.URL:
     try:
         return httpx.URL(text)
     except httpx.InvalidURL:
-        raise ValueError(_idna_error(name) if not name.isascii() else _NOT_A_URL) from None
+        raise ValueError(_NOT_A_URL if name.isascii() else f"{name} is not a valid host name") from None
 
 
 def _host_length_error(url: httpx.URL) -> str | None:
     name = url.raw_host.decode("ascii")
     length = len(name.removesuffix("."))
     return f"the host has {length} characters; the maximum is {_MAX_HOST_LENGTH}" if length > _MAX_HOST_LENGTH else None
-
-
-def _idna_error(name: str) -> str:
-    """Returns the error for a host name that is invalid in IDNA 2008. Suggest its IDNA 2003 encoding if valid."""
-    try:
-        ascii_name = name.encode("idna").decode("ascii")
-    except UnicodeError:
-        ascii_name = name
-    advice = f"; write {ascii_name}" if ascii_name != name and host_error(ascii_name) is None else ""
-    return f"{name} is not a valid host name{advice}"

@@ -89,8 +89,7 @@ def _convert(
 def _read_file(file: Path, warnings: list[str]) -> object:
     """Returns the file's content, and adds the `warnings` that the same YAML would cause in the configuration."""
     text = yaml_file.read_text(file, too_large="remove unused definitions or whitespace")
-    suffix = file.suffix.lower()
-    if suffix in {".yaml", ".yml"} or not (suffix == ".json" or text.lstrip().startswith("{")):
+    if file.suffix.lower() != ".json":
         warnings += [f"{file}:{line}: {message}" for line, message in find_invisible_characters(text)]
         content, origin = yaml_file.parse_mapping(str(file), text, (), is_schema=True)
         warnings += origin.warnings

@@ -73,8 +73,9 @@ with warnings.catch_warnings():
         example: Annotated[Any, AfterValidator(_validate_example), WithJsonSchema({"type": "JSON value"})] = None
         """Example payload, which is also sent in test events for this topic."""
         schema: _Schema = None  # type: ignore[assignment]
-        """JSON Schema of the payload, inline or in a JSON or YAML file. Inserts and deliveries are not validated.
-        Restart the portal to show a change. See docs/produce/schemas.md."""
+        """JSON Schema of the payload, inline or in a file, which is read as JSON if its name ends in `.json` and
+        otherwise as YAML. Inserts and deliveries are not validated. Restart the portal to show a change.
+        See docs/produce/schemas.md."""
 
 
 class EndpointSignature(Section):

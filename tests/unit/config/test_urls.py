@@ -24,9 +24,9 @@ def with_url(url: str) -> str:
 @pytest.mark.parametrize(
     ("url", "message"),
     [
-        ("https://i❤.ws/hook", "i❤.ws is not a valid host name; write xn--i-7iq.ws"),
-        ("https://exam\u00adple.com/", "exam\\xadple.com is not a valid host name; write example.com"),
-        ("https://\u200dé.example/", "\\u200dé.example is not a valid host name; write xn--9ca.example"),
+        ("https://i❤.ws/hook", "i❤.ws is not a valid host name"),
+        ("https://exam\u00adple.com/", "exam\\xadple.com is not a valid host name"),
+        ("https://\u200dé.example/", "\\u200dé.example is not a valid host name"),
         ("https://\u00ad.ws/", "\\xad.ws is not a valid host name"),
         (f"https://{'é' * 63}.example/", f"{'é' * 63}.example is not a valid host name"),
         (f"https://{'a.' * 127}example/", "the host has 261 characters; the maximum is 253"),
@@ -112,3 +112,9 @@ def test_invalid_tracing_url_is_rejected(loaded: Load, url: str, cause: str) -> 
 @pytest.mark.parametrize("url", ["http://a.example/#/trace/{trace_id}", 'https://a.example/?q={"id":"{trace_id}"}'])
 def test_tracing_url_may_contain_a_fragment_or_json(loaded: Load, url: str) -> None:
     assert loaded(f"tracing: {{url: '{url}'}}").tracing.url == url
+
+
+@pytest.mark.parametrize("proxy", ["http://me@corp:p@ss@proxy:3128", "http://proxy:3128/path?x", "http://127.1:3128"])
+def test_a_proxy_whose_host_is_unambiguous_is_accepted(loaded: Load, proxy):
+    text = "destinations: {a: {url: 'https://a.example', signed: false, proxy: {env: P}}}"
+    assert loaded(text, P=proxy).resolved_destinations()[0].proxy == proxy
