@@ -8,13 +8,12 @@ import contextlib
 import json
 import os
 import re
+import warnings
 from dataclasses import dataclass
 from pathlib import Path
 
 import click
 from click.shell_completion import CompletionItem
-
-from relay.errors import ConfigError
 
 # Completion does not validate the configuration, so only names that match this pattern are passed to the shell.
 _NAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
@@ -29,7 +28,7 @@ class NameCompleter:
     def __call__(self, context: click.Context, _: click.Parameter, incomplete: str) -> list[CompletionItem]:
         """Returns the names that start with `incomplete`, or an empty list if the configuration cannot be read."""
         mapping = self._read_mapping(context)
-        names = filter(_NAME_PATTERN.fullmatch, mapping if isinstance(mapping, dict) else ())
+        names = filter(_NAME_PATTERN.fullmatch, map(str, mapping) if isinstance(mapping, dict) else ())
         return [CompletionItem(name) for name in sorted(names) if name.startswith(incomplete)]
 
     def _read_mapping(self, context: click.Context) -> object:
@@ -48,18 +47,10 @@ class NameCompleter:
 
 
 def _parse_file(file: Path) -> object:
-    """Returns the parsed configuration file, or None if it is unreadable or invalid.
+    """Returns the parsed configuration file, or None if it is unreadable or invalid."""
+    from ruamel.yaml import YAML  # noqa: PLC0415 - only name completion needs it
 
-    Tries PyYAML's `BaseLoader` first, which is fast to import. Falls back to the relay's own parser for YAML merge keys
-    (`<<`) and for JSON that `BaseLoader` rejects.
-    """
-    import yaml  # noqa: PLC0415 - only name completion needs PyYAML
-
-    with contextlib.suppress(OSError, yaml.YAMLError, RecursionError):
-        if b"<<" not in (data := file.read_bytes()):
-            return yaml.load(data, yaml.BaseLoader)  # noqa: S506 - BaseLoader builds only strings, lists and dicts
-    from relay.config import yaml_file  # noqa: PLC0415 - slow to import
-
-    with contextlib.suppress(ConfigError):
-        return yaml_file.parse_mapping(str(file), yaml_file.read_text(file), ())[0]
+    # ruamel.yaml raises many types of exception, and its errors and warnings quote the file, which may contain secrets.
+    with contextlib.suppress(Exception), warnings.catch_warnings(action="ignore"):
+        return YAML(typ="safe", pure=True).load(file)
     return None

@@ -15,6 +15,7 @@ likely mistakes that pass validation.
 Only this package reads environment variables, except for the variables of OpenTelemetry and shell completion.
 """
 
+import functools
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -39,7 +40,7 @@ from relay.config.resolve import resolve_destination
 from relay.config.secrets import ReferenceResolver, find_env_references
 from relay.config.sections import Section
 from relay.config.settings import Settings
-from relay.config.shared_variables import reference_only_variables, shared_variable_warnings
+from relay.config.shared_variables import reference_only_variables, variable_conflicts
 from relay.config.warnings import warnings
 from relay.errors import ConfigError
 from relay.model.destination import Destination
@@ -65,7 +66,9 @@ def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> 
     text = yaml_file.read_text(file)
     invisible = tuple(f"{file}:{line}: {message}" for line, message in find_invisible_characters(text))
     try:
-        content, origin = yaml_file.parse_mapping(str(file), text, _KNOWN_KEYS)
+        if isinstance(parsed := _parse_cached(str(file), text), str):
+            raise ConfigError(parsed)
+        content, origin = parsed
         return _build_settings(content, replace(origin, text=text, warnings=(*invisible, *origin.warnings)), environ)
     except ConfigError:
         if not invisible:
@@ -93,19 +96,29 @@ def refresh_secrets(settings: Settings, destinations: Iterable[Destination]) -> 
     return tuple(refreshed)
 
 
+@functools.lru_cache(maxsize=1)
+def _parse_cached(file: str, text: str) -> tuple[Mapping[str, Any], ConfigOrigin] | str:
+    """Returns the parsed file, or the error message.
+
+    Parsing a large file takes a second and slows deliveries. A replica loads the same text again whenever a secret is
+    rotated, and every few seconds while the configuration is invalid.
+    """
+    try:
+        return yaml_file.parse_mapping(file, text, _KNOWN_KEYS)
+    except ConfigError as error:
+        return str(error)
+
+
 def _build_settings(content: Mapping[str, Any], origin: ConfigOrigin, environ: Mapping[str, str]) -> Settings:
     environ = apply_chart_variables(environ)
     full_environment = Environment(Settings, environ)
-    reference_only = reference_only_variables(content, full_environment.overrides, full_environment())
+    env_references = [*find_env_references(content), *find_env_references(full_environment())]
+    reference_only = reference_only_variables(env_references, full_environment.overrides)
     environment = Environment(Settings, {name: value for name, value in environ.items() if name not in reference_only})
     references = ReferenceResolver(environ)
     raw = references.resolve(environment.override(content))
     origin = replace(origin, content=content, variables=environment.overrides, secret_files=references.files)
-    origin = replace(
-        origin,
-        warnings=(*origin.warnings, *shared_variable_warnings(content, full_environment.overrides, reference_only)),
-    )
-    if problems := list(environment.problems()):
+    if problems := [*environment.problems(), *variable_conflicts(env_references, full_environment.overrides)]:
         raise origin.error(problems)
     referenced = references.variables | {name for _, name in find_env_references(content)}
     if errors := list(

@@ -1,5 +1,6 @@
 """Validates files that libpq and OpenSSL read directly. Both can skip invalid content or fail with unclear errors."""
 
+import codecs
 import contextlib
 import os
 from collections.abc import Iterator, Mapping
@@ -8,7 +9,6 @@ from pathlib import Path
 from relay.config.dsn import parse_dsn
 from relay.config.settings import Settings
 from relay.model.destination import Tls
-from relay.text.encoding import BOM, detect_encoding
 from relay.text.pem import MAX_FILE_BYTES, PemKind, has_block, is_binary, pem_error
 
 # For each libpq file parameter: its environment variable, its default path under the home directory, and the expected
@@ -69,9 +69,9 @@ def tls_file_errors(settings: Settings, environ: Mapping[str, str]) -> Iterator[
 
 
 def _encoding_error(data: bytes) -> str | None:
-    if (encoding := detect_encoding(data)) != "UTF-8":
-        return f"is saved as {encoding}; save it as UTF-8 without a byte order mark"
-    if data.startswith(BOM.encode()):
+    if b"\0" in data:
+        return "contains NUL bytes, as UTF-16 text does; save it as UTF-8 without a byte order mark"
+    if data.startswith(codecs.BOM_UTF8):
         return "begins with a byte order mark, so libpq cannot read its first line; save it as UTF-8 without one"
     return None
 

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from relay.config.errors import KeyPath, is_in_body, is_in_schema, path_in_request
-from relay.text.encoding import BOM, detect_encoding
 
 REFERENCE_SYNTAX = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
+_BOM = "\ufeff"
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 #: Matches a variable in shell, Compose or Kubernetes syntax, such as ${NAME}. The relay does not expand these.
 UNEXPANDED_VARIABLE = re.compile(r"\$\{[A-Za-z_][\w.]*(?:[:?-][^}]*)?\}|\$\([A-Za-z_]\w*\)|(?<!\S)\$[A-Z][A-Z0-9_]+$")
@@ -149,26 +149,28 @@ def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
     if not is_utf8(text):
         return Secret(f"env {name}", error=f"environment variable {name} is not UTF-8 text")
     error = None if text else f"environment variable {name} is not set or empty"
-    return Secret(f"env {name}", text, error, had_bom=raw.startswith(BOM))
+    return Secret(f"env {name}", text, error, had_bom=raw.startswith(_BOM))
 
 
 def from_file(name: str) -> Secret:
-    """Returns the secret in a file that is saved as UTF-8, UTF-16 or UTF-32."""
+    """Returns the secret in a UTF-8 file."""
     if message := _name_error(name):
         return Secret("file", error=message)
     origin, raw, text, message = f"file {name}", "", "", None
     try:
         with Path(name).open("rb") as stream:
             data = stream.read(MAX_SECRET_BYTES + 1)
-        raw = data.decode(detect_encoding(data)) if len(data) <= MAX_SECRET_BYTES else ""
+        raw = data.decode() if len(data) <= MAX_SECRET_BYTES else ""
         text = _strip_editor_artifacts(raw)
         if not text:
             message = f"{origin} is empty or larger than {MAX_SECRET_BYTES} bytes"
+        elif "\0" in text:  # UTF-16 without a byte order mark is also valid UTF-8
+            message = f"{origin} contains NUL bytes, as UTF-16 text does; save it as UTF-8"
     except UnicodeDecodeError:
-        message = f"{origin} is not UTF-8 text"
+        message = f"{origin} is not UTF-8 text; save it as UTF-8"
     except (OSError, ValueError) as error:
         message = f"{origin} cannot be read: {getattr(error, 'strerror', None) or 'not a file name'}"
-    return Secret(origin, "" if message else text, message, file=name, had_bom=raw.startswith(BOM))
+    return Secret(origin, "" if message else text, message, file=name, had_bom=raw.startswith(_BOM))
 
 
 def _strip_editor_artifacts(raw: str) -> str:
@@ -176,9 +178,9 @@ def _strip_editor_artifacts(raw: str) -> str:
 
     Spaces on non-blank lines are kept, because a password may begin or end with a space.
     """
-    lines = re.split(r"([\r\n])", raw.removeprefix(BOM))
+    lines = re.split(r"([\r\n])", raw.removeprefix(_BOM))
     non_blank = [index for index, line in enumerate(lines) if line.strip()]
-    return "".join(lines[non_blank[0] : non_blank[-1] + 1]) if non_blank else raw.removeprefix(BOM).strip("\r\n")
+    return "".join(lines[non_blank[0] : non_blank[-1] + 1]) if non_blank else raw.removeprefix(_BOM).strip("\r\n")
 
 
 def is_utf8(variable: str) -> bool:

@@ -10,7 +10,6 @@ from relay.config.body import ConfiguredBody, read_body
 from relay.config.dsn import contains_secret, dsn_error
 from relay.config.secrets import REFERENCE_SYNTAX, Secret
 from relay.config.url import validate_proxy_url, validate_webhook_url
-from relay.config.yaml_scalars import parse_number_literal
 from relay.model.filter import Filter, ResponseCheck
 from relay.model.multidb import NAME_PATTERN
 from relay.rules.matching.filter_syntax import parse_filter, parse_response_check
@@ -165,8 +164,7 @@ def _number(value: object) -> object:
     # bool is a subclass of int in Python, so pydantic would otherwise accept `true` as 1.
     if isinstance(value, bool):
         raise ValueError("must be a number")  # noqa: TRY004 - pydantic needs ValueError
-    number = parse_number_literal(value) if isinstance(value, str) and re.search("_|0[box]", value) else None
-    return value if number is None else number
+    return value
 
 
 def _port(value: object) -> object:

@@ -6,7 +6,7 @@ These values are valid, so they cause only warnings. A warning never quotes the 
 import re
 from enum import Enum, auto
 
-from yaml import ScalarNode
+from ruamel.yaml.nodes import ScalarNode
 
 from relay.config.errors import KeyPath, is_in_body, is_in_filter, is_in_query, is_in_schema
 from relay.config.yaml_scalars import ScalarValue, lost_digits_message

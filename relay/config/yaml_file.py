@@ -1,19 +1,21 @@
 """Reads a YAML file into plain Python values, and records the line number of every key."""
 
+import json
 import re
 from collections.abc import Container
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
-from yaml import MappingNode, Node, ScalarNode, SequenceNode
+from ruamel.yaml.error import StreamMark
+from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem, is_in_body, is_in_filter, is_in_query, is_in_schema
+from relay.config.secrets import is_utf8
 from relay.config.yaml_ambiguities import ValueKind, ambiguity_warning, value_kind
-from relay.config.yaml_parser import InvalidYamlError, line_at, parse
+from relay.config.yaml_parser import INVALID_ESCAPE, InvalidYamlError, Limits, line_at, parse
 from relay.config.yaml_scalars import TAG_PREFIX, ScalarValue, lost_digits_message, scalar_value
 from relay.errors import ConfigError
-from relay.text.encoding import BOM, detect_encoding
 
 MAX_BYTES = 1 << 20
 MAX_NODES = 200_000
@@ -44,13 +46,13 @@ def read_text(path: Path, *, too_large: str = "this is not a relay configuration
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     if len(data) > MAX_BYTES:
         raise ConfigError(f"{path}: over {MAX_BYTES} bytes; {too_large}")
-    encoding = detect_encoding(data)
     try:
-        return data.decode(encoding).lstrip(BOM)
+        # YAML and JSON specify the same encodings, and this is how `json.loads` decodes bytes.
+        return data.decode(json.detect_encoding(data)).lstrip("\ufeff")
     except UnicodeDecodeError as error:
-        before = data[: error.start].decode(encoding)
+        before = error.object[: error.start].decode(error.encoding)
         line = line_at(before, len(before))
-        raise ConfigError(f"{path}:{line}: not {encoding} at byte {error.start}; save it as UTF-8") from None
+        raise ConfigError(f"{path}:{line}: not {error.encoding.upper()} text; save it as UTF-8") from None
 
 
 def parse_mapping(
@@ -64,7 +66,7 @@ def parse_mapping(
     configuration file.
     """
     try:
-        document = parse(text)
+        document = parse(text, Limits(MAX_DEPTH, MAX_NODES))
         node = document.root
         if node is None or (isinstance(node, ScalarNode) and not node.style and not node.value):
             return {}, ConfigOrigin(file)
@@ -115,8 +117,9 @@ class _Reader:
                         self.problems.append(KeyProblem((*path, "<<"), "merges a value that is not a mapping"))
         seen: dict[str, int] = {}
         for key, value in node.value:
-            self._count_text(key)
-            self._require_colon(key, value, path)
+            self._check_text(key)
+            if value.start_mark.index == value.end_mark.index:
+                self._locate_empty_value(key, value, path)
             name = "<<" if _is_merge_key(key) else self._key_name(key, path)
             key_path: KeyPath = (*path, name)
             self.lines[key_path] = _line(key)
@@ -130,7 +133,6 @@ class _Reader:
         return content
 
     def _convert(self, node: Node, path: KeyPath, depth: int) -> Any:
-        node = _normalize_collection(node)
         if isinstance(node, MappingNode):
             self._check_tag(node, _MAP_TAGS, path)
             return self.mapping(node, path, depth)
@@ -140,7 +142,7 @@ class _Reader:
             for index, item in enumerate(node.value):
                 self.lines[*path, index] = _line(item)
             return [self._convert(item, (*path, index), depth + 1) for index, item in enumerate(node.value)]
-        self._count_text(node)
+        self._check_text(node)
         return self._scalar(cast("ScalarNode", node), path)
 
     def _scalar(self, node: ScalarNode, path: KeyPath) -> ScalarValue:
@@ -150,7 +152,7 @@ class _Reader:
             self.problems.append(KeyProblem(path, str(error)))
             return None
         # If parsing dropped digits from a number, a filter would discard the wrong jobs and a body would send the wrong
-        # number, so both report an error. Other settings get at most a warning, so that existing files still load.
+        # number, so both report an error. In other settings, the number may be intended, so they only warn.
         if (self._is_filter or is_in_filter(path) or is_in_body(path)) and (
             problem := lost_digits_message(str(node.value), value)
         ):
@@ -195,14 +197,15 @@ class _Reader:
         if node.tag not in tags:
             self.problems.append(KeyProblem(path, "unsupported tag (!…); remove it"))
 
-    def _require_colon(self, key: Node, value: Node, path: KeyPath) -> None:
-        """Rejects a key without a colon, such as `c` in `{a: b, c}`.
+    def _locate_empty_value(self, key: Node, value: Node, path: KeyPath) -> None:
+        """Positions an empty value after its colon, and rejects a key without a colon, such as `c` in `{a: b, c}`.
 
-        The error omits the key, because the key may be the rest of a password that contains a comma.
+        ruamel.yaml positions the value at the next token, which would hide the comment in `channel: #ops`. The error
+        omits the key, because the key may be the rest of a password that contains a comma.
         """
-        is_empty = value.start_mark.index == value.end_mark.index
-        is_known = isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)
-        if is_empty and not is_known and not _COLON.match(self._text, key.end_mark.index):
+        if colon := _COLON.match(self._text, key.end_mark.index):
+            value.start_mark = value.end_mark = StreamMark(None, colon.end(), key.end_mark.line, 0)
+        elif not (isinstance(key, ScalarNode) and key.value in self._known_keys and not is_in_body(path)):
             culprit = "a field or a comma" if is_in_body(path) or is_in_query(path) else "a comma"
             raise InvalidYamlError(_line(key), f"key without a colon; put text that contains {culprit} in quotes")
 
@@ -213,15 +216,19 @@ class _Reader:
         self._ancestors[depth:] = [id(node)]
         self._nodes += 1
         if self._nodes > MAX_NODES or depth > MAX_DEPTH:
-            limits = f"more than {MAX_DEPTH} levels or {MAX_NODES} values"
+            limits = Limits(MAX_DEPTH, MAX_NODES).message
             is_alias = id(node) in self._visited
             raise InvalidYamlError(
                 line, f"aliases (*…) expand to {limits}; write out the values" if is_alias else limits
             )
         self._visited.add(id(node))
 
-    def _count_text(self, node: Node) -> None:
-        self._characters += len(node.value) if isinstance(node, ScalarNode) else 0
+    def _check_text(self, node: Node) -> None:
+        if not isinstance(node, ScalarNode):
+            return
+        if not is_utf8(node.value):  # ruamel.yaml accepts an escape such as \ud800
+            raise InvalidYamlError(_line(node), INVALID_ESCAPE)
+        self._characters += len(node.value)
         if self._characters > MAX_CHARACTERS:
             limit = f"{MAX_CHARACTERS >> 20} MiB"
             raise InvalidYamlError(
@@ -236,13 +243,3 @@ def _line(node: Node) -> int:
 def _is_merge_key(key: Node) -> bool:
     is_plain = isinstance(key, ScalarNode) and not key.style and not key.tag
     return (is_plain and key.value == "<<") or key.tag == f"{TAG_PREFIX}merge"
-
-
-def _normalize_collection(node: Node) -> Node:
-    """Converts a `!!set` to a sequence and an `!!omap` to a mapping. Returns other nodes unchanged."""
-    if isinstance(node, MappingNode) and node.tag == f"{TAG_PREFIX}set":
-        return SequenceNode("", [key for key, _ in node.value], node.start_mark, node.end_mark)
-    is_omap = isinstance(node, SequenceNode) and node.tag == f"{TAG_PREFIX}omap"
-    if is_omap and all(isinstance(item, MappingNode) for item in node.value):
-        return MappingNode("", [pair for item in node.value for pair in item.value], node.start_mark, node.end_mark)
-    return node

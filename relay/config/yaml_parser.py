@@ -1,36 +1,43 @@
-"""Parses YAML into PyYAML nodes, which carry line numbers. Errors never quote a value, which may be a secret.
-
-PyYAML's composer, resolver and constructor are not used, because they reject redefined anchors, parse `no` as false,
-convert dates, and silently keep the last of two duplicate keys.
-
-libyaml is fast, but supports only YAML 1.1 syntax. If it fails on a line with YAML 1.2 syntax, the text is parsed again
-with ruamel.yaml, which is 20 times slower.
-"""
+"""Parses YAML into ruamel.yaml nodes, which carry line numbers. Errors never quote a value, which may be a secret."""
 
 import re
-from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-import yaml
+from ruamel.yaml import YAML
+from ruamel.yaml.composer import Composer
+from ruamel.yaml.error import MarkedYAMLError
+from ruamel.yaml.nodes import MappingNode, Node
+from ruamel.yaml.reader import ReaderError
+from ruamel.yaml.resolver import VersionedResolver
+from ruamel.yaml.scanner import Scanner
+from ruamel.yaml.tag import Tag
 
-from relay.config.secrets import is_utf8
-
-#: Uses libyaml if PyYAML was built with it. The pure-Python fallback is 20 times slower.
-LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+INVALID_ESCAPE = "escape sequence that is not a Unicode character; write the character itself"
 LINE_BREAK = re.compile(r"\r\n?|\n")
-_CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ufffe\uffff]")
-_VERSION = re.compile(r"%YAML[ \t]+1\.[12][ \t]*(#.*)?")
-_ONLY_YAML_1_2 = re.compile(
-    r"""
-      [&*][\w-]*[^\w\s,\[\]{}-]     # an anchor such as &billing.retry
-    | (^|[\s,\[{]):\S | :[,\]}]     # text that begins or ends with a colon, as in [::1, fd00::]
-    | ^%                            # a directive of another program
-    """,
-    re.VERBOSE | re.ASCII,
-)
-_INDICATORS = {"alias": "*", "anchor": "&", "tag": "!"}
-_COLLECTIONS = {"MappingStartEvent": yaml.MappingNode, "SequenceStartEvent": yaml.SequenceNode}
+_UNSUPPORTED_VERSION = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
+_QUOTE_ANCHOR = 'put text that begins with & in quotes, as in "&"'
+# ruamel.yaml's messages quote the input, so they only select one of these explanations. The first match applies.
+_EXPLANATIONS = {
+    r"character '\\t'|found '\\t'": "indent with spaces, not tabs",
+    "cannot start any token": "put text that begins with @, % or ` in quotes",
+    "undefined alias|scanning an alias": (
+        'alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
+    ),
+    "scanning an anchor": _QUOTE_ANCHOR,
+    "directive|incompatible YAML": "invalid or unsupported directive (%…); remove this line",
+    r"an? tag|tag handle": 'put text that begins with ! in quotes, as in "!"',
+    "single document": "second document; only one is allowed, so remove this ---",
+    "double-quoted scalar": "invalid escape sequence; double the backslash, or use single quotes",
+    "quoted scalar": "the quote on line {start} is not closed",
+    "block scalar": "invalid block of text; check its indentation, or put text that begins with | or > in quotes",
+    "flow (sequence|mapping|node)": (
+        "expected a value, a comma or a closing bracket; put text that contains a field in quotes"
+    ),
+    "simple key": "the key on line {start} has no colon followed by a space",
+    "mapping values": "unexpected colon; check the indentation, or put text that contains a colon in quotes",
+    "": "check the indentation; put text that contains a field in quotes, as well as text that contains a tab",
+}
 
 
 class InvalidYamlError(Exception):
@@ -46,25 +53,40 @@ class InvalidYamlError(Exception):
 class Document:
     """A parsed document. `root` is None for empty input, and `is_yaml_1_1` is true if it declares `%YAML 1.1`."""
 
-    root: yaml.Node | None
+    root: Node | None
     is_yaml_1_1: bool
 
 
-def parse(text: str) -> Document:
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The maximum nesting depth and number of values in a document."""
+
+    depth: int
+    values: int
+
+    @property
+    def message(self) -> str:
+        """Describes a document that exceeds a limit."""
+        return f"more than {self.depth} levels or {self.values} values"
+
+
+def parse(text: str, limits: Limits) -> Document:
     """Parses a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
-    if control := _CONTROL.search(text):
-        raise InvalidYamlError(
-            line_at(text, control.start()), "control character; write it as an escape in double quotes"
-        )
-    lines = LINE_BREAK.split(text)
-    _check_version(lines)
+    yaml = YAML(typ="safe", pure=True)
+    yaml.Scanner, yaml.Resolver = _TabScanner, _UntaggedResolver
+    composer = _LimitedComposer(yaml, limits)  # registers itself with `yaml`
     try:
-        return _compose(yaml.parse(text, LOADER))
-    except yaml.MarkedYAMLError as error:
-        libyaml_error = _convert_error(error, text)
-    if any(_ONLY_YAML_1_2.search(line) for line in lines[libyaml_error.line - 1 : libyaml_error.line]):
-        return _compose(_yaml_1_2_events(text, libyaml_error))
-    raise libyaml_error
+        root = yaml.compose(text)
+    except ReaderError as error:
+        message = "control character; write it as an escape in double quotes"
+        raise InvalidYamlError(line_at(text, error.position), message) from None
+    except MarkedYAMLError as error:
+        raise _explain(error) from None
+    for name, node in composer.anchors.items():
+        # Parsers disagree on whether `&a:b` is an anchor, or an anchor and the text ":b". Only an alias settles it.
+        if re.search("[:?]", name) and name not in composer.aliases:
+            raise InvalidYamlError(node.start_mark.line + 1, f"anchor (&…) without an alias (*…); {_QUOTE_ANCHOR}")
+    return Document(root, is_yaml_1_1=yaml.version == (1, 1))
 
 
 def line_at(text: str, index: int) -> int:
@@ -72,97 +94,61 @@ def line_at(text: str, index: int) -> int:
     return len(LINE_BREAK.findall(text, 0, index)) + 1
 
 
-def _check_version(lines: list[str]) -> None:
-    for number, line in enumerate(lines, 1):
-        if line.startswith("%YAML") and not _VERSION.fullmatch(line):
-            raise InvalidYamlError(number, "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line")
-        if line.strip() and not line.lstrip().startswith(("%", "#")):
-            return
+class _TabScanner(Scanner):
+    """Accepts a tab after a colon or a value, as YAML does. ruamel.yaml accepts tabs only in brackets and braces."""
+
+    def scan_to_next_token(self) -> None:
+        super().scan_to_next_token()
+        while self.reader.peek() == "\t" and not self.allow_simple_key:  # where a key may start, a tab is indentation
+            self.reader.forward()
+            super().scan_to_next_token()
 
 
-def _yaml_1_2_events(text: str, libyaml_error: InvalidYamlError) -> Iterator[Any]:
-    """Yields ruamel.yaml's parser events.
+class _UntaggedResolver(VersionedResolver):
+    """Gives the tag "" to a node without an explicit tag, so that `yaml_scalars` determines its type."""
 
-    ruamel.yaml's errors quote the input, which may contain secrets. They are replaced by `libyaml_error`, or by a
-    generic error if ruamel.yaml fails on a later line.
-    """
-    from ruamel.yaml import YAML  # noqa: PLC0415 - imported lazily, because few files need it
+    _NO_TAG = Tag(suffix="")
 
-    try:
-        yield from YAML(typ="safe", pure=True).parse(text)
-    except Exception as error:  # noqa: BLE001 - ruamel.yaml also raises ValueError, OverflowError and AssertionError
-        mark = getattr(error, "problem_mark", None)
-        if mark and mark.line + 1 > libyaml_error.line:
-            raise InvalidYamlError(mark.line + 1, "not YAML, on this line or the one before") from None
-        raise libyaml_error from None
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> Tag:  # noqa: ARG002 - the base class's signature
+        return self._NO_TAG
 
 
-def _compose(events: Iterable[Any]) -> Document:
-    """Builds the node tree from PyYAML or ruamel.yaml events, which have the same class names and attributes.
+class _LimitedComposer(Composer):
+    """Stops as soon as a document is too large, because parsing the rest can take minutes."""
 
-    An untagged node gets the tag "". An alias resolves to the most recent node with that anchor.
-    """
-    stream = yaml.SequenceNode("", [])
-    parents: list[yaml.Node] = [stream]
-    anchors: dict[str, yaml.Node] = {}
-    is_yaml_1_1 = False
-    for event in events:
-        kind, line = type(event).__name__, event.start_mark.line + 1
-        if kind == "DocumentStartEvent":
-            if stream.value:
-                raise InvalidYamlError(line, "second document; only one is allowed, so remove this ---")
-            is_yaml_1_1 = event.version == (1, 1)
-        elif kind == "AliasEvent":
-            if event.anchor not in anchors:
-                advice = 'put text that begins with * in quotes, as in "*"'
-                raise InvalidYamlError(line, f"alias (*…) without an anchor (&…); {advice}")
-            parents[-1].value.append(anchors[event.anchor])
-        elif kind == "ScalarEvent" or kind in _COLLECTIONS:
-            node = _create_node(kind, event)
-            parents[-1].value.append(node)
-            if event.anchor:
-                anchors[event.anchor] = node
-            if kind in _COLLECTIONS:
-                parents.append(node)
-        elif kind in {"MappingEndEvent", "SequenceEndEvent"}:
-            _close_collection(parents.pop(), event)
-    return Document(stream.value[0] if stream.value else None, is_yaml_1_1)
+    def __init__(self, loader: YAML, limits: Limits) -> None:
+        super().__init__(loader)
+        self.warn_double_anchors = False  # redefining an anchor is valid, and the warning quotes both lines
+        self.aliases: set[str] = set()
+        self._limits = limits
+        self._values = 0
 
+    def return_alias(self, a: Node) -> Node:
+        self.aliases.add(a.anchor)
+        return a
 
-def _create_node(kind: str, event: Any) -> yaml.Node:
-    tag = "" if event.tag in {None, "!"} else event.tag
-    if kind in _COLLECTIONS:
-        return _COLLECTIONS[kind](tag, [], event.start_mark)
-    if not is_utf8(event.value):  # ruamel.yaml accepts an escape such as \ud800
-        raise InvalidYamlError(
-            event.start_mark.line + 1, "escape sequence for half of a surrogate pair; write the character itself"
-        )
-    return yaml.ScalarNode(tag, event.value, event.start_mark, event.end_mark, event.style)
+    def compose_node(self, parent: Node | None, index: Node | int | None) -> Any:
+        is_key = isinstance(parent, MappingNode) and index is None
+        self._values += not is_key
+        # A list of merged mappings adds a level of nodes but not of values, so `yaml_file` checks the exact depth.
+        if self._values > self._limits.values or self.depth > 2 * self._limits.depth:
+            raise InvalidYamlError(self.parser.peek_event().start_mark.line + 1, self._limits.message)
+        return super().compose_node(parent, index)
+
+    def get_single_node(self) -> Any:
+        """Adds the line number to the errors that have none. `YAML.compose` resets the reader before it returns."""
+        try:
+            return super().get_single_node()
+        except (AssertionError, ValueError, OverflowError):
+            # Only a %YAML directive and a \U escape cause these. A directive precedes the first node.
+            if self.depth == 0 and (directive := re.search("^%YAML", self.loader.reader.buffer, re.MULTILINE)):
+                raise InvalidYamlError(line_at(directive.string, directive.start()), _UNSUPPORTED_VERSION) from None
+            raise InvalidYamlError(self.loader.reader.line + 1, INVALID_ESCAPE) from None
 
 
-def _close_collection(collection: yaml.Node, event: Any) -> None:
-    collection.end_mark = event.end_mark
-    if isinstance(collection, yaml.MappingNode):
-        collection.value = list(zip(collection.value[::2], collection.value[1::2], strict=True))
-
-
-def _convert_error(error: yaml.MarkedYAMLError, text: str) -> InvalidYamlError:
-    """Converts a PyYAML error to an InvalidYamlError, adding a suggested fix for common mistakes."""
+def _explain(error: MarkedYAMLError) -> InvalidYamlError:
     mark = error.problem_mark or error.context_mark
-    message = "not YAML: " + ", ".join(filter(None, [error.context, error.problem]))
-    if mark and "cannot start any token" in message:
-        # PyYAML reports this error for a tab, "@", "%" or "`".
-        character = text[mark.index]
-        message += (
-            "; indent with spaces, not tabs"
-            if character == "\t"
-            else f"; put text that begins with {character} in quotes"
-        )
-    elif mark and "did not find expected" in message and "{$" in "".join(LINE_BREAK.split(text)[mark.line :][:1]):
-        message += "; put text that contains a field in quotes"
-    elif "escape code" in message:
-        message += "; write the character itself"
-    elif match := re.search("alias|anchor|tag", message):
-        indicator = _INDICATORS[match[0]]
-        message += f'; put text that begins with {indicator} in quotes, as in "{indicator}"'
-    return InvalidYamlError(mark.line + 1 if mark else 1, message)
+    start = error.context_mark or mark
+    cause = f"{error.context} {error.problem}"
+    explanation = next(text for pattern, text in _EXPLANATIONS.items() if re.search(pattern, cause))
+    return InvalidYamlError(mark.line + 1, "not YAML: " + explanation.format(start=start.line + 1))

@@ -1,11 +1,13 @@
-"""Converts YAML scalars to Python values using the YAML 1.2 core schema, in which dates and `yes` are strings."""
+"""Converts YAML scalars to Python values using the YAML 1.2 core schema, in which dates and `yes` are strings.
 
-import base64
+ruamel.yaml's own types differ from that schema: it would turn the ID `1_0` in a request body into the number 10.
+"""
+
 import math
 import re
 from decimal import Decimal
 
-from yaml import ScalarNode
+from ruamel.yaml.nodes import ScalarNode
 
 TAG_PREFIX = "tag:yaml.org,2002:"
 _MAX_NUMBER_LENGTH = 64  # Python's int() rejects strings with thousands of digits
@@ -14,20 +16,16 @@ _KEYWORDS = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
-_TAGGED_BOOLEANS = {
-    **dict.fromkeys(("true", "yes", "y", "on"), True),
-    **dict.fromkeys(("false", "no", "n", "off"), False),
-}
 _INTEGER = re.compile(r"[-+]?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?|[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
-_ANY_BASE = re.compile(r"[-+]?(0b[01]+|0o[0-7]+|0x[0-9a-fA-F]+)")
 _LEADING_ZERO = re.compile(r"[-+]?0[0-9]")
 _DECIMAL = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?")
 # Literals that YAML 1.1 parses differently from YAML 1.2: 010 is 8, 1:30 is 90, and 08 is a string.
 _OCTAL_1_1 = re.compile(r"\+?0_*[0-7][0-7_]*")
 _BASE_60_1_1 = re.compile(r"\+?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9]*)?")
 _TEXT_1_1 = re.compile(r"[-+]?0o?[0-9]+")
-_TAG_MISMATCH = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
+_TAG_TYPES = {"null": (type(None),), "bool": (bool,), "int": (int,), "float": (float, int)}
+_TAG_MISMATCH = "the tag (!…) is unsupported or does not match the value; remove it, or quote text that begins with !"
 
 ScalarValue = str | int | float | bool | None
 
@@ -38,21 +36,12 @@ def scalar_value(node: ScalarNode, *, is_yaml_1_1: bool) -> ScalarValue:
     untagged = _parse_untagged_1_1 if is_yaml_1_1 else _parse_untagged
     if not node.tag:
         return text if node.style else untagged(text)
-    match node.tag.removeprefix(TAG_PREFIX):
-        case "str":
-            return text
-        case "null":
-            return None
-        case "bool" if text.lower() in _TAGGED_BOOLEANS:
-            return _TAGGED_BOOLEANS[text.lower()]
-        case "binary":
-            return _from_base64(text)
-        case "int" | "float" as name:
-            value = untagged(text)
-            number = parse_number_literal(value) if isinstance(value, str) else value
-            if type(number) is int or (type(number) is float and name == "float"):
-                return number
-    raise ValueError(_TAG_MISMATCH)
+    name = node.tag.removeprefix(TAG_PREFIX)
+    if name == "str":
+        return text
+    if type(value := untagged(text)) not in _TAG_TYPES.get(name, ()):
+        raise ValueError(_TAG_MISMATCH)
+    return value
 
 
 def lost_digits_message(text: str, value: ScalarValue) -> str | None:
@@ -65,19 +54,6 @@ def lost_digits_message(text: str, value: ScalarValue) -> str | None:
         if exact != Decimal(repr(value)):
             return "number that would be rounded; write at most 15 digits, or quote it if it is text"
     return None
-
-
-def parse_number_literal(text: str) -> int | float | None:
-    """Parses a number literal such as `1_000` or `0b11`, or returns None.
-
-    The YAML core schema treats these literals as strings, so they are converted only where a number is expected.
-    """
-    digits = text.replace("_", "")
-    if len(text) > _MAX_NUMBER_LENGTH:
-        return None
-    if _ANY_BASE.fullmatch(digits):
-        return int(digits, 0)
-    return _parse_number(digits) if _FLOAT.fullmatch(digits) else None
 
 
 def _parse_untagged(text: str) -> ScalarValue:
@@ -106,10 +82,3 @@ def _parse_number(text: str) -> int | float:
     if _INTEGER.fullmatch(text):
         return int(text, 0) if text[:2] in ("0o", "0x") else int(text)
     return float(text if text[-1].isdigit() or text[-1] == "." else text.replace(".", ""))
-
-
-def _from_base64(text: str) -> str:
-    try:
-        return base64.b64decode("".join(text.split()), validate=True).decode()
-    except ValueError:
-        raise ValueError(_TAG_MISMATCH) from None

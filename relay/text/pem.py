@@ -3,12 +3,11 @@
 import re
 from typing import Literal
 
-from relay.text.encoding import BOM, detect_encoding
-
 PemKind = Literal["certificate", "private key", "revocation list"]
 
 # Larger than any certificate bundle. The limit prevents endless reads from a device such as /dev/zero.
 MAX_FILE_BYTES = 16 << 20
+_BOM = "\ufeff"
 _LABELS: dict[PemKind, str] = {"certificate": "CERTIFICATE", "private key": "PRIVATE KEY", "revocation list": "CRL"}
 _BOUNDARY = re.compile(r"-----(BEGIN|END) [A-Z0-9 ]+-----")
 # DER and PKCS #12 begin with a SEQUENCE that has a long or an indefinite length.
@@ -17,7 +16,7 @@ _BINARY = re.compile(rb"\x30[\x80-\x84]")
 
 def has_block(data: bytes, kind: PemKind) -> bool:
     """Whether the file contains a BEGIN line for this kind of PEM block, in a form that OpenSSL recognizes."""
-    pattern = rf"^(?:{BOM})?-----BEGIN [A-Z0-9 ]*{_LABELS[kind]}-----[ \t\r]*$"
+    pattern = rf"^(?:{_BOM})?-----BEGIN [A-Z0-9 ]*{_LABELS[kind]}-----[ \t\r]*$"
     return re.search(pattern.encode(), data, re.MULTILINE) is not None
 
 
@@ -34,14 +33,14 @@ def ends_in_begin_line(data: bytes) -> bool:
 
 def pem_error(data: bytes, kind: PemKind) -> str | None:
     """Returns the problem and remedy for a file that should contain `kind`, or None. Never quotes the content."""
-    if (encoding := detect_encoding(data)) != "UTF-8":
-        return f"is saved as {encoding}; save it as UTF-8"
-    if "-----BEGIN".encode("utf-16-le") in data:
-        return "has a part in UTF-16, as PowerShell's >> appends it; save all of it as UTF-8"
     if not data.strip():
         return "is empty"
     if is_binary(data):
         return "is binary (DER or PKCS #12); convert it to PEM, with `openssl x509`, `openssl pkey` or `openssl pkcs12`"
+    if b"\0" in data and b"-----BEGIN" not in data:
+        return "contains NUL bytes, as UTF-16 text does; save it as UTF-8"
+    if "-----BEGIN".encode("utf-16-le") in data:
+        return "has a part in UTF-16, as PowerShell's >> appends it; save all of it as UTF-8"
     if error := _boundary_line_error(data.decode(errors="replace")):
         return error
     return None if has_block(data, kind) else f"contains no {kind}: no line is -----BEGIN {_LABELS[kind]}-----"
@@ -49,7 +48,7 @@ def pem_error(data: bytes, kind: PemKind) -> str | None:
 
 def _boundary_line_error(text: str) -> str | None:
     for number, line in enumerate(text.split("\n"), 1):
-        content = line.removeprefix(BOM).rstrip(" \t\r")
+        content = line.removeprefix(_BOM).rstrip(" \t\r")
         if not _BOUNDARY.search(content) or _BOUNDARY.fullmatch(content) or content.startswith("#"):
             continue
         if _BOUNDARY.fullmatch(content.strip()):

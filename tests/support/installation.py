@@ -247,6 +247,7 @@ class Installation:
         os.mkfifo(log)
         end = os.open(log, os.O_RDONLY | os.O_NONBLOCK)
         environment = {**self.environment, "RELAY_REPLICA_NAME": name, HEARTBEAT_VARIABLE: str(self.heartbeat_s)}
+        environment["REPLICA_NAME"] = name  # for `{env: NAME}`, which must not name the variable of a setting
         if name in self._own_files:
             environment["RELAY_CONFIG"] = str(self._own_files[name])
         if shell:

@@ -41,8 +41,10 @@ variable is treated as unset. Use JSON for lists and mappings. Destinations can 
 An unknown variable that starts with `RELAY_` is an error, unless the configuration file references it or Kubernetes
 sets it for a Service.
 
-Avoid the `RELAY_` prefix for your own variables. A setting added in a later release never reads a variable that your
-file already references, but [some older settings do](../stability.md#variables-with-the-name-of-a-setting).
+Avoid the `RELAY_` prefix for your own variables, because a later release may add a setting with the same name. It is an
+error to reference a variable that also overrides another setting. For example, a destination with
+`url: {env: RELAY_PORTAL_URL}` is rejected, because that variable sets `portal.url`. Rename the variable to fix the
+error. There is no conflict if the setting references its own variable, as in `portal: {url: {env: RELAY_PORTAL_URL}}`.
 
 ## Secret references
 
@@ -85,17 +87,17 @@ _FILES = """\
 
 The configuration file uses YAML 1.2:
 
-- Unknown keys, duplicate keys and custom tags are errors.
+- Unknown keys and duplicate keys are errors, as are custom tags, `!!binary`, `!!omap` and `!!set`.
 - Dates and words such as `yes` and `no` are strings.
-- Strings that start with `*`, `&`, `!`, `%` or `@` must be quoted.
+- Strings that start with `*`, `&`, `!`, `%` or `@`, or that contain a tab, must be quoted.
 - Anchors, aliases and merge keys are supported. An alias refers to the most recent anchor with that name.
 - After aliases are expanded, the file can contain up to 200,000 values and 16 MiB of text.
 - If the file starts with `%YAML 1.1`, numbers are parsed as in YAML 1.1: `010` is 8, and `1:30` is 90.
 
 ## File encodings and whitespace
 
-- **Configuration and secret files** can be UTF-8, UTF-16 or UTF-32. A byte order mark (BOM), any line endings, and
-  leading or trailing blank lines are accepted.
+- **Configuration and schema files** can be UTF-8, UTF-16 or UTF-32. **Secret files** must be UTF-8 without NUL bytes.
+  A byte order mark (BOM), any line endings, and leading or trailing blank lines are accepted in all of these files.
 - **Non-breaking spaces and invisible characters** in the configuration file are reported with their line and column,
   unless they are inside quotes or comments.
 - **`secrets`, bearer tokens, dashboard tokens, URLs and headers** are trimmed of leading and trailing spaces and
@@ -108,8 +110,8 @@ The configuration file uses YAML 1.2:
   TLS files and the files named by `SSL_CERT_FILE` and `OTEL_*`. A destination's private key must not have a passphrase.
 - **The libpq password file and service file** must be UTF-8 without a BOM, which `relay check` verifies.
 
-Secrets in environment variables follow the same rules as secrets in UTF-8 files. The relay removes only the first BOM,
-so if a secret really starts with U+FEFF, write that character twice.
+Secrets in environment variables follow the same rules as secrets in files. The relay removes only the first BOM, so
+if a secret really starts with U+FEFF, write that character twice.
 """
 
 _CREDENTIALS = """\

@@ -77,7 +77,7 @@ async def respond(arrival: Arrival) -> web.StreamResponse:
 
 def configure(installation: Installation, receiver: Receiver, *, limited: bool) -> None:
     """Writes the configuration with or without the fleet limits. Each replica sends its name in a header."""
-    name: dict[str, object] = {"headers": {"Replica": {"env": "RELAY_REPLICA_NAME"}}}
+    name: dict[str, object] = {"headers": {"Replica": {"env": "REPLICA_NAME"}}}
     installation.configure(
         {
             each: {"url": receiver.url(f"/{each}"), **name, **(limits if limited else {})}

@@ -208,8 +208,8 @@ async def test_password_file_readable_by_others_is_not_used(
     ("user", "key", "name", "encoding", "cause"),
     [
         ("by_password", "passfile", "passfile", "utf-8-sig", "begins with a byte order mark"),
-        ("by_certificate", "sslrootcert", "ca.pem", "utf-16", "is saved as UTF-16"),
-        ("by_certificate", "sslkey", "client.key", "utf-16", "is saved as UTF-16"),
+        ("by_certificate", "sslrootcert", "ca.pem", "utf-16", "contains NUL bytes, as UTF-16"),
+        ("by_certificate", "sslkey", "client.key", "utf-16", "contains NUL bytes, as UTF-16"),
     ],
 )
 async def test_check_reports_a_file_whose_encoding_libpq_cannot_read(
@@ -248,7 +248,7 @@ async def test_check_fails_for_a_destination_ca_file_in_utf_16(
     file.write_text(f"destinations: {{a: {{url: 'https://a.example', signed: false, tls: {{ca_file: {ca}}}}}}}")
     monkeypatch.setenv("RELAY_DATABASE_DSN", secured.by_certificate)
     [fault] = [each for each in await check(file) if each.level == "fault"]
-    assert f"{ca} is saved as UTF-16" in fault.sentence
+    assert f"{ca} contains NUL bytes, as UTF-16" in fault.sentence
 
 
 @pytest.fixture

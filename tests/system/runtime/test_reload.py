@@ -20,7 +20,7 @@ from tests.support.queries import Connection, counts, rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept, keep_responding, raw_receiver, status
 from tests.support.waiting import WAIT_TIMEOUT_S
 
-TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
+TAG = "the tag (!…) is unsupported or does not match the value; remove it, or quote text that begins with !"
 ROTATED = "whsec_" + "REVG" * 8
 JOBS, ENTITIES = 600, 30
 INSERT = (
@@ -145,11 +145,8 @@ async def test_unparsable_configuration_file_is_rejected(
         "log: !!bool maybe": f"1: log: {TAG}",
         'a: &a 1\nlog: !!int ""': f"2: log: {TAG}",
         "log: 0x" + "f" * 5_000: "1: log: number with 5002 characters; quote it if it is text",
-        'log: "\\U00110000"': (
-            "1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
-            " write the character itself"
-        ),
-        "[" * 5_000: "1: not YAML: while increasing flow level, exceeded maximum nesting depth",
+        'log: "\\U00110000"': "1: escape sequence that is not a Unicode character; write the character itself",
+        "[" * 5_000: "1: more than 20 levels or 200000 values",
     }
     async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_S) as client:
         for text, why in invalid.items():

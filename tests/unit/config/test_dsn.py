@@ -168,3 +168,25 @@ def test_dsn_that_sqlalchemy_and_libpq_parse_differently_warns(loaded: Load, que
     settings = loaded("", RELAY_DATABASE_DSN=f"postgresql://relay:hunter2@/app?{query}")
     found = [each for each in warnings(settings) if each.startswith("database.dsn")]
     assert [warning in each for each in found] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("dsn", "key", "value"),
+    [
+        ("postgresql://h/app?application_name=a@b", "application_name", "a@b"),
+        ("postgresql://u:p@h/app?application_name=a@b", "application_name", "a@b"),
+        ("postgresql://u:p@h?application_name=a@b", "application_name", "a@b"),
+        ("postgresql://h:5432/app?user=relay@p.iam", "user", "relay@p.iam"),
+        ("postgresql://h/app?user=u&password=p@ss/3", "password", "p@ss/3"),
+        ("postgresql://u@h/app?sslrootcert=/home/me@corp/ca.pem", "sslrootcert", "/home/me@corp/ca.pem"),
+        ("postgresql://u@/app?host=@abstract", "host", "@abstract"),
+        ("postgresql://u:p@h/app@pool", "dbname", "app@pool"),
+        ("host=db password=p dbname=app host=pooler", "host", "pooler"),
+        ("host=bücher.example", "host", "bücher.example"),
+        ("host=fe80::1%br-0", "host", "fe80::1%br-0"),
+        ("host='a, b' port='1, 2'", "port", "1, 2"),
+        ("hostaddr=127.1", "hostaddr", "127.1"),
+    ],
+)
+def test_unusual_but_unambiguous_dsn_is_accepted(loaded: Load, dsn, key, value):
+    assert conninfo_to_dict(loaded("", RELAY_DATABASE_DSN=dsn).database.current_dsn())[key] == value

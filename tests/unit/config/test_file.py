@@ -1,15 +1,19 @@
 """Locating the configuration file, and reporting YAML errors in it."""
 
+from contextlib import suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from relay.config import load
+from relay.config import load, yaml_file
 from relay.errors import ConfigError
 from tests.support.config_loading import Load, LoadErrors
 
 DATABASE = {"RELAY_DATABASE_DSN": "postgresql:///app"}
 CONTROL = "control character; write it as an escape in double quotes"
+UNCLOSED = "expected a value, a comma or a closing bracket; put text that contains a field in quotes"
+COLON = "unexpected colon; check the indentation, or put text that contains a colon in quotes"
 NO_MAPPING = "the file must be a mapping of settings, such as `destinations:`"
 
 
@@ -54,6 +58,15 @@ def test_an_empty_section_has_the_defaults(loaded: Load) -> None:
     assert settings.defaults.retry.base_s == 5
 
 
+@pytest.mark.parametrize("text", ["log: {level: debug}", "log: ["], ids=["valid", "invalid"])
+def test_an_unchanged_file_is_parsed_once(loaded: Load, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    monkeypatch.setattr(yaml_file, "parse", parse := Mock(wraps=yaml_file.parse))
+    for _ in range(2):
+        with suppress(ConfigError):
+            loaded(text)
+    assert parse.call_count == 1
+
+
 def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
     assert loaded(b"\xef\xbb\xbflog: {level: debug}").log.level == "debug"
 
@@ -61,20 +74,20 @@ def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        (b"log: \xff", "relay.yaml:1: not UTF-8 at byte 5; save it as UTF-8"),
-        ("\ufeff\nlog: {}".encode("utf-16-le")[:-1], "relay.yaml:2: not UTF-16LE at byte 16; save it as UTF-8"),
+        (b"log: \xff", "relay.yaml:1: not UTF-8 text; save it as UTF-8"),
+        ("\ufeff\nlog: {}".encode("utf-16-le")[:-1], "relay.yaml:2: not UTF-16-LE text; save it as UTF-8"),
         (b"log:\n  level: a\0b", f"relay.yaml:2: {CONTROL}"),
         (
             "log:\n  level: info\nlog: {}",
             "relay.yaml:3: log: duplicate key, first on line 1; remove one of the two",
         ),
         ("log: {level: a, level: b}", "relay.yaml:1: log.level: duplicate key, first on line 1; remove one of the two"),
-        ("log: [1\nb: 2", "relay.yaml:2: not YAML: while parsing a flow sequence, did not find expected ',' or ']'"),
-        ("log:\n  a: b: c", "relay.yaml:2: not YAML: mapping values are not allowed in this context"),
+        ("log: [1\nb: 2", f"relay.yaml:2: not YAML: {UNCLOSED}"),
+        ("log:\n  a: b: c", f"relay.yaml:2: not YAML: {COLON}"),
         ("- log", f"relay.yaml:1: {NO_MAPPING}"),
         ("# a\ntext", f"relay.yaml:2: {NO_MAPPING}"),
         ("!!set {log: }", f"relay.yaml:1: {NO_MAPPING}"),
-        ("log: {}\n---\nlog: {}", "relay.yaml:2: second document; only one is allowed, so remove this ---"),
+        ("log: {}\n---\nlog: {}", "relay.yaml:2: not YAML: second document; only one is allowed, so remove this ---"),
         (
             "destinations:\n  42:\n    url: x",
             'relay.yaml:2: destinations.42: a key must be text: put it in quotes, as in "42"',
@@ -89,7 +102,7 @@ def test_a_byte_order_mark_is_ignored(loaded: Load) -> None:
             "log: &a {}\nweb: {<<: *a, <<: *a}",
             "relay.yaml:2: web.<<: duplicate key, first on line 2; remove one of the two",
         ),
-        ("[" * 5000, "relay.yaml:1: not YAML: while increasing flow level, exceeded maximum nesting depth"),
+        ("[" * 5000, "relay.yaml:1: more than 20 levels or 200000 values"),
         ("log: " + "[" * 30 + "]" * 30, "relay.yaml:1: more than 20 levels or 200000 values"),
         (b"#" * (1 << 20) + b"#", "relay.yaml: over 1048576 bytes; this is not a relay configuration"),
     ],

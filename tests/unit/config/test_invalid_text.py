@@ -22,10 +22,7 @@ def test_an_error_about_a_key_with_a_line_break_is_one_line(refused: LoadErrors,
 )
 def test_invalid_unicode_escape_is_rejected(refused: LoadErrors, text: str) -> None:
     [line] = refused(text)
-    assert line == (
-        "relay.yaml:1: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
-        " write the character itself"
-    )
+    assert line == "relay.yaml:1: escape sequence that is not a Unicode character; write the character itself"
 
 
 def test_a_secret_variable_must_be_utf_8(refused: LoadErrors) -> None:

@@ -23,6 +23,7 @@ WAYS = {
     "utf-32": lambda text: text.encode("utf-32"),
     "blank lines": lambda text: f"\n \n{text}\r\n  \r\n\n".encode(),
 }
+NOT_UTF_8 = ["powershell", "utf-16be", "utf-16 without bom", "utf-32"]
 FORMATTED = {"whsec": SECRET, "token": "t" * 20, "url": "https://a.example/x", "proxy": "http://u:p@proxy:1"}
 FREE = {"dsn": "postgresql://relay@db/app", "password": "pass wörd"}
 EVERY_SECRET = """\
@@ -74,9 +75,21 @@ def values(loaded: Load, save, save_free=None):
     return settings.resolved_destinations(), settings.resolved_tokens(), database
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_config_and_secret_files_load_the_same_in_common_encodings(loaded: Load, way):
+@pytest.mark.parametrize("way", [way for way in WAYS if way not in NOT_UTF_8])
+def test_config_and_secret_files_load_the_same_with_a_bom_or_other_line_ends(loaded: Load, way):
     assert values(loaded, WAYS[way]) == values(loaded, str.encode)
+
+
+@pytest.mark.parametrize("way", NOT_UTF_8)
+def test_config_file_may_be_utf_16_or_utf_32(loaded: Load, way):
+    assert loaded(WAYS[way]("# größe\nlog:\n  level: debug")).log.level == "debug"
+
+
+@pytest.mark.parametrize("way", NOT_UTF_8)
+def test_secret_file_that_is_not_utf_8_is_rejected(loaded: Load, way):
+    Path("mac").write_bytes(WAYS[way]("hunter2"))
+    with pytest.raises(ConfigError, match=r"file mac (is not UTF-8 text|contains NUL bytes, .*); save it as UTF-8$"):
+        loaded(HMAC % "file: mac").resolved_destinations()
 
 
 @pytest.mark.parametrize("form", ["{} \r\n", "\t{}", "\ufeff\ufeff{}", "{}\xa0\n", "{}\r\n\x1a"])
@@ -123,9 +136,9 @@ ENCRYPTED = serialization.load_pem_private_key(KEY, None).private_bytes(
     serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.BestAvailableEncryption(b"x")
 )
 UNUSABLE = {
-    "ca is saved as UTF-16LE; save it as UTF-8": {"ca": WAYS["powershell"](CA.decode())},
-    "certificate is saved as UTF-16BE": {"certificate": WAYS["utf-16be"](CERTIFICATE.decode())},
-    "key is saved as UTF-16LE": {"key": WAYS["utf-16 without bom"](KEY.decode())},
+    "ca contains NUL bytes, as UTF-16 text does; save it as UTF-8": {"ca": WAYS["powershell"](CA.decode())},
+    "certificate contains NUL bytes": {"certificate": WAYS["utf-16be"](CERTIFICATE.decode())},
+    "key contains NUL bytes": {"key": WAYS["utf-16 without bom"](KEY.decode())},
     "ca is binary (DER or PKCS #12)": {"ca": ssl.PEM_cert_to_DER_cert(CA.decode())},
     "ca is empty": {"ca": b"\n"},
     "ca has spaces around line 1": {"ca": b"  " + CA.replace(b"\n", b"\n  ")},
@@ -152,7 +165,9 @@ def test_ca_bundle_that_is_partly_utf_16_warns(loaded: Load):
 def test_utf_16_certificate_file_named_by_an_environment_variable_warns(loaded: Load, monkeypatch, variable):
     Path("ca").write_bytes(WAYS["powershell"](CA.decode()))
     monkeypatch.setenv(variable, "ca")
-    assert warnings(loaded(SHOP + "signed: false")) == [f"{variable}: ca is saved as UTF-16LE; save it as UTF-8"]
+    assert warnings(loaded(SHOP + "signed: false")) == [
+        f"{variable}: ca contains NUL bytes, as UTF-16 text does; save it as UTF-8"
+    ]
 
 
 @pytest.mark.parametrize(

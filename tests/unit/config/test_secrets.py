@@ -62,7 +62,7 @@ def test_each_unreadable_secret_is_reported(refused: LoadErrors, tmp_path: Path)
         "relay.yaml:6: destinations.a.secrets[1]: file nope cannot be read: No such file or directory",
         f"relay.yaml:7: destinations.a.secrets[2]: file {tmp_path} cannot be read: Is a directory",
         "relay.yaml:8: destinations.a.secrets[3]: file empty is empty or larger than 65536 bytes",
-        "relay.yaml:9: destinations.a.secrets[4]: file latin is not UTF-8 text",
+        "relay.yaml:9: destinations.a.secrets[4]: file latin is not UTF-8 text; save it as UTF-8",
         "relay.yaml:10: destinations.a.secrets[5]: file a\\x00b cannot be read: not a file name",
         "relay.yaml:11: destinations.a.secrets[6]: env SHORT: the signing secret has 3 bytes; it must have 24 to 64",
     ]
@@ -211,3 +211,10 @@ def test_only_one_of_password_and_dsn_may_contain_a_password(refused: LoadErrors
     assert line == (
         "relay.yaml:1: database.password: database.listen_dsn contains a password too; remove one of the two"
     )
+
+
+@pytest.mark.parametrize("name", ["Billing:Token", "billing/token", "a b"])
+def test_env_reference_accepts_any_variable_name_if_the_variable_is_set(loaded: Load, name):
+    text = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n    "
+    settings = loaded(f"{text}headers: {{X: {{env: '{name}'}}}}", **{name: "v"})
+    assert settings.resolved_destinations()[0].headers == (("X", "v"),)

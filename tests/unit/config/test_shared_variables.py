@@ -1,90 +1,39 @@
 """Conflicts where an `{env: NAME}` reference names a variable that would also override a setting."""
 
-import re
-
 import pytest
 
-from relay.config import Settings, warnings
-from relay.config.environment import setting_variables
-from relay.config.released_keys import KEYS_BY_RELEASE
-from relay.config.shared_variables import reference_only_variables
-from tests.support.config_loading import Load
+from relay.config import warnings
+from tests.support.config_loading import Load, LoadErrors
 from tests.support.endpoints.installation import KEY
-from tests.support.git import git
-from tests.support.markdown import ROOT
 
 URL = "https://portal.example/hooks"
 ENDPOINTS = "endpoints: {keys: [{env: KEY}], topics: {order.paid: {}}}\n"
 
 
-def with_header(variable: str, more: str = "") -> str:
-    return f"destinations: {{a: {{url: '{URL}', signed: false, headers: {{X: {{env: {variable}}}}}{more}}}}}\n"
+def with_header(variable: str) -> str:
+    return f"destinations: {{a: {{url: '{URL}', signed: false, headers: {{X: {{env: {variable}}}}}}}}}\n"
 
 
-def header(settings: Settings) -> str:
-    [destination] = settings.resolved_destinations()
-    return dict(destination.headers)["X"]
-
-
-def test_variable_referenced_by_a_destination_url_does_not_set_portal_url(loaded: Load):
-    settings = loaded("destinations: {portal: {url: {env: RELAY_PORTAL_URL}, signed: false}}", RELAY_PORTAL_URL=URL)
-    assert [each.url for each in settings.resolved_destinations()] == [URL]
-    assert settings.resolved_portal() is None
-    [warning] = warnings(settings)
-    assert warning == (
-        "RELAY_PORTAL_URL does not set portal.url, because destinations.portal.url refers to it; "
-        "use a different variable name in that reference"
+@pytest.mark.parametrize(
+    ("name", "setting"), [("RELAY_REPLICA_NAME", "replica.name"), ("RELAY_PORTAL_URL", "portal.url")]
+)
+def test_reference_to_the_variable_of_another_setting_is_rejected(refused: LoadErrors, name, setting):
+    [line] = refused(with_header(name), **{name: "hunter2"})
+    assert line == (
+        f"relay.yaml:1: destinations.a.headers.X: refers to {name}, which also sets {setting}; "
+        "rename the variable, or copy it to another name if you want both"
     )
 
 
-@pytest.mark.parametrize(
-    ("name", "path"),
-    [(name, path) for name, path in setting_variables(Settings).items() if ".".join(path) not in KEYS_BY_RELEASE[0]],
-)
-def test_variable_in_an_env_reference_does_not_set_settings_added_after_the_first_release(loaded: Load, name, path):
-    settings = loaded(with_header(name), **{name: "mine"})
-    assert header(settings) == "mine"
-    assert path not in settings.origin.variables
+def test_conflicting_reference_inside_another_variable_is_rejected(refused: LoadErrors):
+    [line] = refused("", RELAY_DEFAULTS_HEADERS='{"X": {"env": "RELAY_PORTAL_NAME"}}', RELAY_PORTAL_NAME="mine")
+    assert line.startswith("RELAY_DEFAULTS_HEADERS: defaults.headers.X: refers to RELAY_PORTAL_NAME, which also sets")
 
 
-def test_variable_in_an_env_reference_never_sets_a_setting_added_in_the_future():
-    content = {"endpoints": {}, "portal": {"name": {"env": "RELAY_PORTAL_FUTURE"}, "future": 1}}
-    assert reference_only_variables(content, {("portal", "future"): "RELAY_PORTAL_FUTURE"}, {}) == {
-        "RELAY_PORTAL_FUTURE"
-    }
-
-
-def test_variable_referenced_from_another_variable_does_not_set_a_setting(loaded: Load):
-    text = f"destinations: {{a: {{url: '{URL}', signed: false}}}}"
-    settings = loaded(text, RELAY_DEFAULTS_HEADERS='{"X": {"env": "RELAY_PORTAL_NAME"}}', RELAY_PORTAL_NAME="mine")
-    assert (header(settings), settings.resolved_portal()) == ("mine", None)
-
-
-def test_variable_in_an_env_reference_still_sets_a_setting_from_the_first_release(loaded: Load):
-    settings = loaded(with_header("RELAY_REPLICA_NAME"), RELAY_REPLICA_NAME="one")
-    assert (header(settings), settings.replica.name, warnings(settings)) == ("one", "one", [])
-
-
-@pytest.mark.parametrize(
-    ("more", "rest", "environ"),
-    [
-        (", latest_only: [a]", "", {}),
-        ("", "replica: {connection_budget: 100}", {}),
-        ("", ENDPOINTS, {"KEY": KEY}),
-        ("", "", {"RELAY_REPLICA_CONNECTION_BUDGET": "100"}),
-    ],
-)
-def test_referenced_variable_sets_its_setting_if_the_config_has_keys_as_new_as_that_setting(
-    loaded: Load, more, rest, environ
-):
-    settings = loaded(with_header("RELAY_DEFAULTS_MAX_AGE_S", more) + rest, RELAY_DEFAULTS_MAX_AGE_S="600", **environ)
-    assert (header(settings), settings.defaults.max_age_s) == ("600", 600)
-    assert warnings(settings)[0].startswith("RELAY_DEFAULTS_MAX_AGE_S sets defaults.max_age_s, and destinations.a.")
-
-
-def test_referenced_variable_does_not_set_a_setting_that_is_newer_than_all_config_keys(loaded: Load):
-    text = with_header("RELAY_DEFAULTS_MAX_AGE_S") + "replica: {idle_poll_s: 9}"
-    assert loaded(text, RELAY_DEFAULTS_MAX_AGE_S="600").defaults.max_age_s is None
+def test_variable_that_its_own_setting_references_may_be_referenced_elsewhere(loaded: Load):
+    text = "database: {dsn: {env: RELAY_DATABASE_DSN}, listen_dsn: {env: RELAY_DATABASE_DSN}}"
+    database = loaded(text).database
+    assert database.listen_dsn == database.dsn
 
 
 def test_setting_may_reference_its_own_override_variable(loaded: Load):
@@ -101,16 +50,3 @@ def test_list_item_may_reference_the_lists_override_variable(loaded: Load):
 
 def test_variable_is_not_rejected_as_unknown_if_the_setting_that_references_it_is_overridden(loaded: Load):
     assert loaded("database: {dsn: {env: RELAY_MY_DSN}}", RELAY_MY_DSN="host=other").database.dsn
-
-
-@pytest.mark.needs("git")
-def test_keys_by_release_constant_matches_the_recorded_settings_of_each_release():
-    known: set[str] = set()
-    for commit, added in zip(("c051702", "1bb7ded", "09d82df", "5682305"), KEYS_BY_RELEASE, strict=True):
-        # The current API baseline does not record which release added a key. Commit 0185b72f has per-release lists.
-        recorded = git(ROOT, "show", f"0185b72f:tests/release/upgrade/{commit}.txt").decode()
-        entries = recorded.replace("destinations.*", "destinations")
-        known |= added
-        assert known == {
-            key for pair in re.findall(r"^setting ((\w+)(?:\.\w+)?)", entries, re.MULTILINE) for key in pair
-        }

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from relay.config import warnings
 from relay.config.value_types import VALID_TOPIC_PATTERN
 from tests.support.config_loading import Load, LoadErrors
 from tests.support.queries import Connection
@@ -60,3 +61,12 @@ async def test_topic_validation_matches_the_database_trigger(connection: Connect
     table: dict[str, Any] = dict(await cursor.fetchall())
     assert len(table) > 50
     assert {topic: bool(re.fullmatch(VALID_TOPIC_PATTERN, topic)) for topic in table} == table
+
+
+@pytest.mark.parametrize("topic", ["заказ.paid", "order,paid", ".x", "order\u200b.paid"])
+def test_topic_that_can_never_match_a_job_warns(loaded: Load, topic):
+    text = "destinations:\n  a:\n    url: https://a.example\n    signed: false\n    "
+    settings = loaded(f"{text}topics: ['{topic}', order.paid]")
+    assert "order.paid" in settings.resolved_destinations()[0].topics
+    [warning] = warnings(settings)
+    assert warning.startswith(f"destinations.a.topics: {topic!r} matches no job")

@@ -2,21 +2,23 @@
 
 import pytest
 
+from relay.config import yaml_file
 from tests.support.config_loading import Load, LoadErrors
 
 DIRECTIVE = "unsupported version, only %YAML 1.1 and 1.2 are allowed; remove this line"
-TAG = "the tag (!…) does not match the value; remove it, or quote text that begins with !"
+TAG = "the tag (!…) is unsupported or does not match the value; remove it, or quote text that begins with !"
 COLLECTION = "unsupported tag (!…); remove it"
-NO_ANCHOR = 'alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
-BEGINS = ' put text that begins with %s in quotes, as in "%s"'
-START = "not YAML: while scanning for the next token, found character that cannot start any token"
+NO_ANCHOR = 'not YAML: alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
+ESCAPE = "escape sequence that is not a Unicode character; write the character itself"
+YAML_1_1 = "%YAML 1.1\n---\n"
 LEVEL = "log:\n  level: "
 
 
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        *((f"# a\n%{words}\n---\nlog: {{}}", f"2: {DIRECTIVE}") for words in ("YAML 1.3", "YAML 1.0", "YAML")),
+        *((f"# a\n%{words}\n---\nlog: {{}}", f"2: {DIRECTIVE}") for words in ("YAML 1.3", "YAML 1.0")),
+        ("%YAML\n---\nlog: {}", "1: not YAML: invalid or unsupported directive (%…); remove this line"),
         ("%YAML 1." + "9" * 5_000 + "\n---\nlog: {}", f"1: {DIRECTIVE}"),
         *(
             (f"{LEVEL}{value}", f"2: log.level: {TAG}")
@@ -28,37 +30,32 @@ LEVEL = "log:\n  level: "
                 "!hunter2",
                 "!<hunter2> x",
                 "!!x y",
+                "!!binary YWJj",
             )
         ),
-        *((f"{LEVEL}{value}", f"2: log.level: {COLLECTION}") for value in ("!x {hunter2: }", "!!omap [hunter2]")),
+        *(
+            (f"{LEVEL}{value}", f"2: log.level: {COLLECTION}")
+            for value in ("!x {hunter2: }", "!!omap [hunter2]", "!!set {hunter2: }")
+        ),
         (
             f"{LEVEL}!hunter2!a b",
-            "2: not YAML: while parsing a node, found undefined tag handle;" + BEGINS % ("!", "!"),
+            '2: not YAML: put text that begins with ! in quotes, as in "!"',
         ),
         (f"{LEVEL}*hunter2", f"2: {NO_ANCHOR}"),
         (
             "log:\n  {level: hunter2,hunter2}",
             "2: key without a colon; put text that contains a comma in quotes",
         ),
+        *((f'{LEVEL}"hunter2{escape}"', f"2: {ESCAPE}") for escape in ("\\U00110000", "\\UFFFFFFFF", "\\ud800")),
+        (f'{LEVEL}"hunter2\\q"', "2: not YAML: invalid escape sequence; double the backslash, or use single quotes"),
+        (f'{LEVEL}"hunter2\nweb: 1', "3: not YAML: the quote on line 2 is not closed"),
+        (f"{LEVEL}a\n  hunter2: b\nhunter2\nweb: 1", "5: not YAML: the key on line 4 has no colon followed by a space"),
+        (f"{LEVEL}@hunter2", "2: not YAML: put text that begins with @, % or ` in quotes"),
         (
-            f'{LEVEL}"hunter2\\U00110000"',
-            (
-                "2: not YAML: while parsing a quoted scalar, found invalid Unicode character escape code;"
-                " write the character itself"
-            ),
+            f"{LEVEL}&hunter2:b",
+            '2: anchor (&…) without an alias (*…); put text that begins with & in quotes, as in "&"',
         ),
-        (
-            f'{LEVEL}"hunter2\\q"',
-            "2: not YAML: while parsing a quoted scalar, found unknown escape character",
-        ),
-        (
-            f"{LEVEL}@hunter2",
-            f"2: {START}; put text that begins with @ in quotes",
-        ),
-        (
-            "log:\n\tlevel: hunter2",
-            f"2: {START}; indent with spaces, not tabs",
-        ),
+        ("log:\n\tlevel: hunter2", "2: not YAML: indent with spaces, not tabs"),
         *(
             (f"database:\n  pool_size: {number}", f"2: database.pool_size: number with {len(number)} characters; {{}}")
             for number in ("9" * 5_000, "0x" + "f" * 5_000, "0." + "3" * 5_000, "-" + "9" * 64)
@@ -143,3 +140,76 @@ def test_huge_number_in_a_variable_is_rejected(refused: LoadErrors) -> None:
     [line] = refused("", RELAY_DATABASE_POOL_SIZE="9" * 5_000)
     assert line.startswith("RELAY_DATABASE_POOL_SIZE: database.pool_size: ")
     assert len(line) < 200
+
+
+@pytest.mark.parametrize(
+    "head", [YAML_1_1, "%YAML 1.1 # ours\r\n---\r\n", "%TAG !x! tag:example.com,2026:\n---\n", "%EDITOR fold\n---\n"]
+)
+def test_yaml_directives_are_accepted(loaded: Load, head):
+    assert loaded(f"{head}log: {{level: debug}}").log.level == "debug"
+
+
+@pytest.mark.parametrize(
+    ("head", "written", "number"),
+    [
+        ("", "010", 10),
+        (YAML_1_1, "010", 8),
+        (YAML_1_1, "!!int 010", 8),
+        (YAML_1_1, "'010'", 10),
+        (YAML_1_1, "08", 8),
+        (YAML_1_1, "1:30", 90),
+        (YAML_1_1, "1:00:00", 3_600),
+        (YAML_1_1, "1:30.5", 90.5),
+        ("", "86_400", 86_400),
+        ("", "1_0.5", 10.5),
+    ],
+)
+def test_numbers_are_parsed_according_to_the_files_yaml_version(loaded: Load, head, written, number):
+    assert loaded(f"{head}retention:\n  dead_s: {written}").retention.dead_s == number
+
+
+@pytest.mark.parametrize("text", [f"{YAML_1_1}replica: {{notify: no}}", "replica: {notify: !!bool false}"])
+def test_boolean_setting_accepts_yaml_1_1_words(loaded: Load, text):
+    assert loaded(text).replica.notify is False
+
+
+@pytest.mark.parametrize("name", ["n", "billing.retry", "a/b", "größe", "a:b", "a@b"])
+def test_alias_resolves_to_the_most_recent_anchor_with_that_name(loaded: Load, name):
+    settings = loaded(f"""
+        web:
+          port: &{name} 1
+          metrics_destinations: *{name}
+        retention:
+          batch: &{name} 2
+          sweep_s: *{name}
+    """)
+    assert (settings.web.metrics_destinations, settings.retention.sweep_s) == (1, 2)
+
+
+def test_ipv6_networks_need_no_quotes(loaded: Load):
+    assert loaded("defaults: {egress: [10.0.0.0/8, ::1/128, fd00::]}").defaults.egress == (
+        "10.0.0.0/8",
+        "::1/128",
+        "fd00::/128",
+    )
+
+
+@pytest.mark.parametrize("text", ["retention: {batch: 3, dead_s}", "? log\nretention: {batch: 3}"])
+def test_key_without_a_colon_is_treated_as_empty(loaded: Load, text):
+    assert loaded(text).retention.batch == 3
+
+
+@pytest.mark.parametrize("head", ["", YAML_1_1])
+@pytest.mark.parametrize("written", ["1_0", "1_0.5", "0b11", "+0x10", "yes", "n", "=", "2024-13-45"])
+def test_text_that_other_parsers_convert_stays_text(loaded: Load, head, written):
+    assert loaded(f"{head}replica:\n  name: {written}").replica.name == written
+
+
+@pytest.mark.parametrize("line", ["level:\tdebug", "level: debug\t", "level: debug\t\t# why", "level: 'debug' \t"])
+def test_tab_after_a_colon_or_value_is_accepted(loaded: Load, line):
+    assert loaded(f"log:\n  {line}\n  format: json").log.level == "debug"
+
+
+def test_parsing_stops_at_the_limit_on_values(refused: LoadErrors, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(yaml_file, "MAX_NODES", 10)
+    assert refused("- a\n" * 20 + "- @invalid") == ["relay.yaml:10: more than 20 levels or 10 values"]
