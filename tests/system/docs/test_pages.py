@@ -42,8 +42,7 @@ def test_every_relative_link_points_to_an_existing_file_and_heading(path: str) -
 def _anchors(page: Path) -> list[str]:
     content = prose(page.read_text())
     headings = re.findall(r"^#+ +(.+)$", content, re.MULTILINE)
-    explicit = re.findall(r'<a id="([^"]+)"></a>', content)
-    return [*explicit, *(re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings)]
+    return [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
 
 
 @pytest.mark.parametrize("path", PATHS)
