@@ -67,7 +67,7 @@ groups:
 
       - alert: RelayBacklogOld
         # `(others)` groups many databases, so one pause must not silence it. Its age already excludes paused destinations.
-        # The urgent age excludes low-priority backlogs that are shrinking. Older replicas report only the overall age.
+        # The urgent age excludes low-priority backlogs that are shrinking. If it is not scraped, the overall age applies.
         expr: |
           max by (namespace, job, database, destination) (relay_backlog_urgent_age_seconds or relay_backlog_age_seconds) > 300
             unless on (namespace, job, database, destination)
@@ -172,19 +172,15 @@ groups:
 
       - alert: RelayVacuumHeldBack
         # Blocking vacuum, as a backup does, is harmless until dead rows accumulate or transaction id wraparound nears.
-        # The last clause supports older replicas, which do not report relay_vacuum_holder.
         expr: |
           max by (namespace, job, database, holder) (relay_vacuum_holder) > 5e4
             or max by (namespace, job, database, holder) (relay_vacuum_holder) and on (namespace, job, database)
               max by (namespace, job, database) (relay_vacuum_horizon) > 1e9
-            or on (namespace, job, database)
-              (max by (namespace, job, database) (relay_vacuum_held_seconds) > 900 or max by (namespace, job, database) (relay_vacuum_horizon) > 1e6)
-                and max by (namespace, job, database) (relay_table_dead_rows) > 5e4
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: Vacuum of the job table{{ with $labels.database }} in database {{ . }}{{ end }} is blocked{{ with $labels.holder }} by {{ . }}{{ end }}, which slows down deliveries; run `relay status` for the SQL to end the transaction or drop the replication slot
+          summary: Vacuum of the job table{{ with $labels.database }} in database {{ . }}{{ end }} is blocked by {{ $labels.holder }}, which slows down deliveries; run `relay status` for the SQL to end the transaction or drop the replication slot
 
       - alert: RelayDestinationFailing
         # The breaker and backlog alerts miss errors such as 401: the breaker stays closed, and jobs in backoff are not due.
@@ -202,7 +198,7 @@ groups:
           summary: All deliveries to {{ $labels.destination }}{{ with $labels.database }} in database {{ . }}{{ end }} are failing; run `relay status` to see the error
 
       - alert: RelayTopicFailing
-        # max_over_time fills the gaps left by older replicas, which do not report this gauge.
+        # max_over_time keeps the alert active if the gauge is briefly missing, as during a restart.
         expr: max by (namespace, job, database, destination, topic) (max_over_time(relay_topic_failing[2m])) > 0
         for: 5m
         labels:
@@ -252,7 +248,7 @@ groups:
           summary: A timer{{ with $labels.database }} in database {{ . }}{{ end }} is {{ $value | humanizeDuration }} overdue
 
       - alert: RelayTimersSetAside
-        # max_over_time fills the gaps left by older replicas, which do not report this gauge.
+        # max_over_time keeps the alert active if the gauge is briefly missing, as during a restart.
         expr: max by (namespace, job, database) (max_over_time(relay_timers_set_aside[5m])) > 0
         labels:
           severity: warning
@@ -269,7 +265,7 @@ groups:
 
       - alert: RelayReplicasDisagree
         # No `for` is needed, because the gauge already allows time for a rollout.
-        # max_over_time fills the gaps left by older replicas, which do not report this gauge.
+        # max_over_time keeps the alert active if the gauge is briefly missing, as during a restart.
         expr: max by (namespace, job, database, destination) (max_over_time(relay_destination_disagreement[5m])) > 0
         labels:
           severity: critical

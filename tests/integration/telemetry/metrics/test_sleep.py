@@ -38,6 +38,7 @@ ASLEEP_STATE, AWAKE_STATE = (
 )
 ALWAYS, ZERO = f"1x{MINUTES}", f"0x{MINUTES}"
 TRANSIENT_GAUGES = (
+    Gauge("relay.vacuum.holder", "", "slot old", 60_000),
     Gauge("relay.vacuum.held", "", "", 1_000),
     Gauge("relay.vacuum.horizon", "", "", 2e6),
     Gauge("relay.table.dead_rows", "", "", 60_000),
