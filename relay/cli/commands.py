@@ -41,6 +41,7 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
             "listen:listen", "Run a local webhook receiver that prints requests.", takes_database=False
         ),
         "ping": CommandEntry("destination:ping", "Send a signed test request to a destination."),
+        "ping-job": CommandEntry("ping_job:ping_job", "Insert a test job and wait for a replica to deliver it."),
         "tail": CommandEntry("observe:tail", "Stream the results of delivery attempts."),
         "try-filter": CommandEntry("try_filter:filter_trial", "Test a payload filter against recent jobs."),
         "try-request": CommandEntry("try_request:request_trial", "Preview the HTTP requests for recent jobs."),
@@ -51,6 +52,7 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
         "route": CommandEntry("route:route", "Route jobs that had no subscriber when they were inserted."),
         "replay": CommandEntry("replay.commands:replay", "Resend jobs that were already delivered."),
         "backfill": CommandEntry("replay.backfill:backfill", "Copy past jobs from another destination to a new one."),
+        "check-served": CommandEntry("check_served:check_served", "Warn about destinations that no replica serves."),
         "operations": CommandEntry("observe:operations", "Show the audit log."),
         "compression": CommandEntry("compression:compression", "Show, enable or disable payload compression."),
     },

@@ -109,6 +109,18 @@ async def select_database(context: click.Context, settings: Settings | None = No
     return settings.for_database(directory.member(name))
 
 
+async def select_database_or_first(context: click.Context) -> Settings:
+    """Like `select_database`, but defaults to the first database. Raises NotFoundError if there is no database."""
+    settings = load_settings(context)
+    if not targets_all(context, settings):
+        return await select_database(context, settings)
+    directory = Directory(lambda: settings)
+    await directory.refresh()
+    if not directory.members:
+        raise NotFoundError("; ".join(["there is no database", *(directory.faults or [_EMPTY_LIST_NOTICE])]))
+    return settings.for_database(next(iter(directory.members.values())))
+
+
 async def run_on_all(
     context: click.Context,
     settings: Settings,

@@ -58,8 +58,8 @@ async def test_docs_list_exactly_the_commands_that_cover_all_databases(shards: S
             given = [arguments.get(each.name or "", "1") for each in command.params if each.required]
             if (await shards(*path.split()[1:], *given)).code != 2:
                 covering.append(path.removeprefix("relay "))
-    changing, reading, _ = table("docs/deploy/several-databases.md", "commands")
-    assert sorted(covering) == sorted(inline_code(changing[0]) + inline_code(reading[0]))
+    changing, reading, first, _ = table("docs/deploy/several-databases.md", "commands")
+    assert sorted(covering) == sorted(inline_code(changing[0]) + inline_code(reading[0]) + inline_code(first[0]))
 
 
 async def test_only_the_selected_database_is_changed(shards: Shards, dsns: dict[str, str]) -> None:

@@ -30,7 +30,13 @@ from tools.public_api.outbox import Outbox
 pytestmark = pytest.mark.needs("pgbouncer")
 
 OF_ENDPOINTS = tuple(f"endpoint {each}" for each in endpoints.COMMANDS)
-ALONE = ("disarm-copy {database} --despite-sessions", "sync", "run --until-idle --time-limit 1m")
+ALONE = (
+    "disarm-copy {database} --despite-sessions",
+    "sync",
+    "run --until-idle --time-limit 1m",
+    "check-served --wait 0s",
+    "ping-job billing --wait 0s",
+)
 # These commands run until they are stopped, so the tests start each one separately.
 LONG_RUNNING = ("run", "tail", "portal")
 # These commands never connect to the user's database.

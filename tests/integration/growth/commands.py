@@ -23,7 +23,7 @@ NEUTRAL = {
     *("--config", "--database", "--json", "--by", "--why", "--yes", "--dry-run", "--rate", "--skip-unreachable"),
     *("--sql", "--after", "--roles", "--fail-on-findings", "--time-limit", "--for", "--once", "--user", "--column"),
     *("--changed", "--shape", "--as-text", "--backlog", "--description", "--header", "--no-headers", "--secret"),
-    *("--url", "--on-dead", "--filter", "--despite-sessions", "--cursor", "--migrate"),
+    *("--url", "--on-dead", "--filter", "--despite-sessions", "--cursor", "--migrate", "--wait", "--run-with"),
 }
 
 
@@ -134,6 +134,7 @@ READS = [
     # This command exits with 1 because it reports the fillfactor that incident.py sets on the indexes.
     *_lines(STEPS, "check --schema", code=1),
     *_lines(BOUNDED, "capture", "capture list", "operations", "replay list", "ping billing --dry-run"),
+    *_lines(BOUNDED, "check-served --wait 0s"),
     *_filtered("operations"),
     *_filtered('try-filter billing --filter \'{{"path":"$.order","exists":true}}\''),
     *_filtered("try-request billing"),
@@ -172,6 +173,8 @@ CHANGES = [
         "compression",
         story="one job",
     ),
+    # This command exits with 1 because no replica is running.
+    *_lines(BOUNDED, "ping-job billing --wait 0s", story="one job", code=1),
     Case("command", "job erase --why asked 999999999 --yes", story="one job", code=5, script=_orphan_a_response),
     *_lines(
         STEPS,

@@ -45,7 +45,7 @@ UNEXPLAINED.add("copy_truncate")
 UNEXPLAINED |= {"capture_add", "capture_remove", "capture_example", "capture_dismiss"}
 UNEXPLAINED |= {"snapshot_preview", "snapshot_start", "snapshot_abort", "snapshot_backlog", "snapshot_step"}
 # The owner of the outbox runs these statements.
-UNEXPLAINED |= {"compression_enable", "compression_disable"}
+UNEXPLAINED |= {"compression_enable", "compression_disable", "ping_job_insert"}
 # These statements read Citus catalog tables. tests/system/citus runs them as outbox_relay through `relay check`.
 UNEXPLAINED |= {"citus_self", "citus_nodes", "citus_writers"}
 
