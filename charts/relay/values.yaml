@@ -1,11 +1,10 @@
 # `make generate` copies each comment that begins with "--" to the table in README.md.
 # values.schema.json rejects unknown keys.
-# `helm upgrade --reuse-values` ignores defaults added by a newer chart, so templates must work without them.
 
 image:
   # -- Image repository, without the tag.
   repository: outbox-relay
-  # -- Image tag. Defaults to the chart's `appVersion`.
+  # -- Image tag. Defaults to the chart's `appVersion`. The image must contain that version of the relay.
   tag: ""
   # -- Image digest (`sha256:…`). Overrides the tag.
   digest: ""
@@ -38,7 +37,7 @@ destinations: {}
 # -- Other relay.yaml sections, such as `database`, `replica`, `retention`, `defaults`, `endpoints` and `log` (see docs/reference/configuration.md).
 config: {}
 
-# -- Additional files to mount. `{secretKeyRef: {name, key}}` is mounted at `/run/relay/secrets/NAME/KEY`, and `{configMapKeyRef: {name, key}}` at `/run/relay/configmaps/NAME/KEY`.
+# -- Additional files to mount in every pod. `{secretKeyRef: {name, key}}` is mounted at `/run/relay/secrets/NAME/KEY`, and `{configMapKeyRef: {name, key}}` at `/run/relay/configmaps/NAME/KEY`.
 extraFiles: []
 
 # -- Restart pods when the configuration changes. If false, running pods reload the mounted file. Changes to `config.endpoints` always restart pods.

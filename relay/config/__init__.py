@@ -29,7 +29,6 @@ from relay.config.cross_checks import find_conflicts
 from relay.config.environment import (
     FILE_VARIABLE,
     Environment,
-    apply_chart_variables,
     setting_variables,
     unknown_variable_errors,
 )
@@ -110,7 +109,6 @@ def _parse_cached(file: str, text: str) -> tuple[Mapping[str, Any], ConfigOrigin
 
 
 def _build_settings(content: Mapping[str, Any], origin: ConfigOrigin, environ: Mapping[str, str]) -> Settings:
-    environ = apply_chart_variables(environ)
     full_environment = Environment(Settings, environ)
     env_references = [*find_env_references(content), *find_env_references(full_environment())]
     reference_only = reference_only_variables(env_references, full_environment.overrides)

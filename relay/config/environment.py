@@ -15,9 +15,6 @@ from relay.config.yaml_file import MAX_DEPTH
 
 PREFIX = "RELAY_"
 FILE_VARIABLE = "RELAY_CONFIG"
-# Aliases for the Helm chart. The relay rejects unknown RELAY_* variables, and the chart may deploy an older image, so
-# the chart passes newer settings under another prefix.
-_CHART_VARIABLES = {"OUTBOX_RELAY_WAKE_URL": "RELAY_WEB_WAKE_URL"}
 _SECRET_KEYS = {
     "dsn",
     "listen_dsn",
@@ -77,11 +74,6 @@ class Environment(EnvSettingsSource):
         for path, name in self.overrides.items():
             if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
-
-
-def apply_chart_variables(environ: Mapping[str, str]) -> Mapping[str, str]:
-    """Returns `environ` with each Helm chart alias copied to its RELAY_* variable, unless that variable is set."""
-    return {**{name: environ[alias] for alias, name in _CHART_VARIABLES.items() if alias in environ}, **environ}
 
 
 def is_within_depth(value: object, levels: int) -> bool:

@@ -127,17 +127,43 @@
 {{- end -}}
 {{- end }}
 
+{{- /* Returns relay.yaml. The default wake URL is in this file, so that RELAY_WEB_WAKE_URL overrides it even from `extraEnvFrom`. */ -}}
 {{- define "relay.yaml" -}}
-{{ (include "relay.resolved" (dict "key" "" "value" (include "relay.stated" . | fromJson)) | fromJson).it | toYaml }}
+{{- $stated := include "relay.stated" . | fromJson -}}
+{{- with include "relay.wakeUrl" . }}{{ $_ := set $stated.web "wake_url" . }}{{ end -}}
+{{ (include "relay.resolved" (dict "key" "" "value" $stated) | fromJson).it | toYaml }}
 {{- end }}
 
-{{- /* Projected volume sources for every Secret and ConfigMap key that the configuration references. Argument: dict "root" $ "owner" BOOL. */ -}}
+{{- /*
+Projected volume sources for the Secret and ConfigMap keys that a pod needs. Argument: dict "root" $ "owner" BOOL "reads" [SETTING].
+
+"reads" lists the settings whose Secrets the pod's command uses besides the database's, such as "destinations" or
+"web.wake_token". Without "reads", the pod gets every Secret. The other settings stay in the pod's configuration, because
+RELAY_* variables in `extraEnv` may depend on them, and the relay reports a missing file only if a command needs it.
+
+Every pod gets `extraFiles` and all ConfigMaps, because a connection string may name any of those files.
+*/ -}}
 {{- define "relay.sources" -}}
 {{- $root := .root -}}
 {{- if .owner }}{{ $root = dict "Values" (include "relay.ownerValues" .root | fromJson) }}{{ end -}}
-{{- $named := list (include "relay.stated" $root | fromJson) $root.Values.extraFiles -}}
+{{- $stated := include "relay.stated" $root | fromJson -}}
+{{- $needed := list $stated -}}
+{{- if hasKey . "reads" -}}
+  {{- /* RELAY_DATABASE_DSN replaces the relay's connection string with the owner's. */ -}}
+  {{- $database := ternary (omit $stated.database "dsn") $stated.database (not (empty (and .owner $root.Values.migrate.existingSecret))) -}}
+  {{- $needed = list $database $stated.databases -}}
+  {{- range .reads -}}
+    {{- $value := $stated -}}
+    {{- range splitList "." . }}{{ $value = get (default dict $value) . }}{{ end -}}
+    {{- $needed = append $needed $value -}}
+  {{- end -}}
+{{- end -}}
+{{- $references := include "relay.references" (append $needed $root.Values.extraFiles) | splitList "\n" -}}
+{{- range include "relay.references" $stated | splitList "\n" -}}
+  {{- if hasPrefix "configmaps " . }}{{ $references = append $references . }}{{ end -}}
+{{- end -}}
 {{- $sources := list -}}
-{{- range include "relay.references" $named | trim | splitList "\n" | compact | uniq | sortAlpha -}}
+{{- range $references | compact | uniq | sortAlpha -}}
   {{- $words := splitList " " . -}}
   {{- $items := list (dict "key" (last $words) "path" (join "/" $words)) -}}
   {{- $kind := ternary "secret" "configMap" (eq (first $words) "secrets") -}}

@@ -46,6 +46,11 @@ http://{{ include "relay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ .Values.
 {{- end -}}
 {{- end }}
 
+{{- /* Non-empty if the schema owner has separate credentials. */ -}}
+{{- define "relay.hasOwner" -}}
+{{- if or .Values.migrate.existingSecret .Values.migrate.database .Values.migrate.databases }}true{{ end -}}
+{{- end }}
+
 {{- /* Returns the values as JSON, with the schema owner's credentials from `migrate.database` and `migrate.databases`. */ -}}
 {{- define "relay.ownerValues" -}}
 {{- $values := deepCopy .Values -}}
@@ -69,13 +74,18 @@ http://{{ include "relay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ .Values.
   {{- range $key, $value := . }}{{ $_ := set $database $key $value }}{{ end -}}
   {{- $_ := set $values "config" (set (default dict $values.config) "database" $database) -}}
 {{- end -}}
+{{- /* The owner does not LISTEN, but the relay would require the Secret of a configured `listen_dsn`. */ -}}
+{{- if and $values.migrate.existingSecret (include "relay.reference" (($values.config).database).listen_dsn) -}}
+  {{- $_ := unset $values.config.database "listen_dsn" -}}
+{{- end -}}
 {{- toJson $values -}}
 {{- end }}
 
 {{- /* ConfigMap data for pods that may connect as the schema owner. Only those pods mount the owner's Secrets. */ -}}
 {{- define "relay.configFiles" -}}
 relay.yaml: | {{- include "relay.yaml" . | nindent 2 }}
-{{- if or .Values.migrate.database .Values.migrate.databases }}
-owner.yaml: | {{- include "relay.yaml" (dict "Values" (include "relay.ownerValues" . | fromJson)) | nindent 2 }}
+{{- if include "relay.hasOwner" . }}
+{{- $root := dict "Values" (include "relay.ownerValues" . | fromJson) "Chart" .Chart "Release" .Release }}
+owner.yaml: | {{- include "relay.yaml" $root | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -11,8 +11,9 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
 {{- end }}
 
 {{- /*
-A hook Job. Argument: dict "root" $ "suffix" "-x" "annotations" {} "deadline" SECONDS "pod" POD "container" YAML.
-POD is passed to "relay.pod". Each command runs in a separate Job, because Helm does not print init container logs.
+A hook Job. Argument: dict "root" $ "suffix" "-x" "annotations" {} "deadline" SECONDS "pod" POD.
+POD is passed to "relay.pod" and "relay.container". Each command runs in a separate Job, because Helm does not print init
+container logs.
 */ -}}
 {{- define "relay.job" -}}
 {{- $values := .root.Values -}}
@@ -36,5 +37,5 @@ spec:
       initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
-        - {{ .container | indent 10 | trim }}
+        - {{ include "relay.container" .pod | indent 10 | trim }}
 {{- end }}

@@ -1,25 +1,17 @@
-{{- /* A relay container. Argument: dict "root" $ "name" NAME "args" [COMMAND]. Optional keys: "owner" connects as the schema owner, "command" replaces `relay`, and "wakes" sets the wake URL. */ -}}
+{{- /* A relay container. Argument: dict "root" $ "name" NAME "args" [COMMAND]. Optional keys: "owner" connects as the schema owner, and "reads" limits the mounted Secrets (see "relay.sources"). */ -}}
 {{- define "relay.container" -}}
 {{- $values := .root.Values -}}
 name: {{ .name }}
 image: {{ include "relay.image" .root | quote }}
 imagePullPolicy: {{ $values.image.pullPolicy }}
-{{- with .command }}
-command: [{{ . }}]
-{{- end }}
 args: {{- toYaml .args | nindent 2 }}
 env:
   - name: RELAY_CONFIG
-    value: /etc/relay/{{ if and .owner (or $values.migrate.database $values.migrate.databases) }}owner{{ else }}relay{{ end }}.yaml
+    value: /etc/relay/{{ if and .owner (include "relay.hasOwner" .root) }}owner{{ else }}relay{{ end }}.yaml
   - name: RELAY_WEB_HOST
     value: {{ $values.web.host | quote }}
   - name: RELAY_WEB_PORT
     value: {{ $values.web.port | int | quote }}
-  {{- with and .wakes (include "relay.wakeUrl" .root) }}
-  {{- /* Images before 1.3 reject RELAY_WEB_WAKE_URL, and images before 1.8 ignore OUTBOX_RELAY_WAKE_URL. */}}
-  - name: {{ regexMatch "^v?1\\.[3-7]([^0-9]|$)" ($values.image.tag | default "" | toString) | ternary "RELAY_WEB_WAKE_URL" "OUTBOX_RELAY_WAKE_URL" }}
-    value: {{ . | quote }}
-  {{- end }}
   {{- if and .owner $values.migrate.existingSecret }}
   - name: RELAY_DATABASE_DSN
     valueFrom:
@@ -49,7 +41,7 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{- /* Spec fields shared by all pods. Argument: dict "root" $ "config" NAME "serviceAccount" NAME. Pass the same "owner" as for the container. */ -}}
+{{- /* Spec fields shared by all pods. Argument: dict "root" $ "config" NAME "serviceAccount" NAME. Pass the same "owner" and "reads" as for the container. */ -}}
 {{- define "relay.pod" -}}
 {{- $values := .root.Values -}}
 serviceAccountName: {{ and .owner $values.migrate.serviceAccountName | default .serviceAccount }}

@@ -2,14 +2,12 @@
 Each test runs in a separate pod, because `helm test --logs` cannot select a container. Pods are kept until the next
 test, because Helm 3 applies the deletion policy before it reads the logs.
 */}}
-{{- $tests := list (dict "root" $ "name" "check" "wakes" true "args" (list "check")) }}
+{{- /* `relay check` validates every secret, so its pod mounts the same Secrets as a replica. */}}
+{{- $tests := list (dict "root" $ "name" "check" "args" (list "check")) }}
 {{- with (.Values.test).destination }}
-{{- $arguments := list "-c" ($.Files.Get "files/deliver.py") . }}
-{{- with $.Values.test.database }}{{ $arguments = append $arguments . }}{{ end }}
-{{- if include "relay.wakes" $ }}
-{{- $arguments = append $arguments (printf "--wake=%s:%d" (include "relay.fullname" $) ($.Values.service.port | int)) }}
-{{- end }}
-{{- $tests = append $tests (dict "root" $ "name" "deliver" "owner" true "command" "python" "args" $arguments) }}
+{{- $arguments := list "ping-job" . }}
+{{- with $.Values.test.database }}{{ $arguments = concat $arguments (list "--database" .) }}{{ end }}
+{{- $tests = append $tests (dict "root" $ "name" "deliver" "args" $arguments "owner" true "reads" (list "web.wake_token")) }}
 {{- end }}
 {{- range $weight, $test := $tests }}
 ---
@@ -22,8 +20,9 @@ metadata:
   {{- include "relay.metadata" (dict "root" $ "suffix" (printf "-%s" $test.name) "labels" $labels "annotations" $annotations) | nindent 2 }}
 spec:
   restartPolicy: Never
-  {{- $pod := dict "root" $ "config" (include "relay.fullname" $) "serviceAccount" (include "relay.serviceAccount" $) "owner" $test.owner }}
-  {{- include "relay.pod" $pod | nindent 2 }}
+  {{- $_ := set $test "config" (include "relay.fullname" $) }}
+  {{- $_ := set $test "serviceAccount" (include "relay.serviceAccount" $) }}
+  {{- include "relay.pod" $test | nindent 2 }}
   {{- with $.Values.initContainers }}
   initContainers: {{- toYaml . | nindent 4 }}
   {{- end }}

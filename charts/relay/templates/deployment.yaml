@@ -7,9 +7,7 @@ spec:
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ include "relay.replicas" . }}
   {{- end }}
-  {{- if hasKey .Values "revisionHistoryLimit" }}
-  revisionHistoryLimit: {{ .Values.revisionHistoryLimit | int }}
-  {{- end }}
+  revisionHistoryLimit: {{ .Values.revisionHistoryLimit | toJson }}
   minReadySeconds: {{ .Values.minReadySeconds | int }}
   strategy: {{- toYaml .Values.strategy | nindent 4 }}
   selector:
@@ -42,7 +40,7 @@ spec:
       initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
-        - {{ include "relay.container" (dict "root" $ "name" "relay" "wakes" true "args" (list "run")) | indent 10 | trim }}
+        - {{ include "relay.container" (dict "root" $ "name" "relay" "args" (list "run")) | indent 10 | trim }}
           ports:
             - name: web
               containerPort: {{ .Values.web.port | int }}

@@ -1,9 +1,5 @@
 {{- if (.Values.portal).enabled }}
-{{- /* The defaults in values.yaml are missing after `helm upgrade --reuse-values` from a chart that predates the portal. */}}
-{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "128Mi") "limits" (dict "cpu" "1" "memory" "384Mi") }}
-{{- $service := dict "type" "ClusterIP" "port" 8081 "annotations" dict }}
-{{- $portal := dict "replicaCount" 2 "port" 8081 "resources" $resources "service" $service "networkPolicy" dict }}
-{{- $portal = mergeOverwrite $portal (deepCopy .Values.portal) }}
+{{- $portal := .Values.portal }}
 {{- $config := default dict .Values.config }}
 {{- $url := required "portal.enabled needs config.portal.url, the portal's public URL" ($config.portal).url | urlParse }}
 {{- $_ := required "portal.enabled needs config.endpoints" $config.endpoints }}
@@ -31,9 +27,7 @@ kind: Deployment
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component)) | nindent 2 }}
 spec:
   replicas: {{ $portal.replicaCount | int }}
-  {{- if hasKey .Values "revisionHistoryLimit" }}
-  revisionHistoryLimit: {{ .Values.revisionHistoryLimit | int }}
-  {{- end }}
+  revisionHistoryLimit: {{ .Values.revisionHistoryLimit | toJson }}
   strategy: {{- toYaml .Values.strategy | nindent 4 }}
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
@@ -55,7 +49,7 @@ spec:
       {{- end }}
       containers:
         {{- $arguments := list "portal" "--host" .Values.web.host "--port" ($portal.port | int | toString) }}
-        - {{ include "relay.container" (dict "root" $root "name" "portal" "wakes" true "args" $arguments) | indent 10 | trim }}
+        - {{ include "relay.container" (dict "root" $root "name" "portal" "args" $arguments) | indent 10 | trim }}
           ports:
             - name: portal
               containerPort: {{ $portal.port | int }}
@@ -75,7 +69,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component) "annotations" (deepCopy $portal.service.annotations)) | nindent 2 }}
+metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-portal" "labels" (deepCopy $component) "annotations" (deepCopy (default dict $portal.service.annotations))) | nindent 2 }}
 spec:
   type: {{ $portal.service.type }}
   selector: {{- toYaml $selector | nindent 4 }}
@@ -154,7 +148,7 @@ spec:
   ingress:
     - ports:
         - port: {{ $portal.port | int }}
-      {{- with $portal.networkPolicy.from }}
+      {{- with ($portal.networkPolicy).from }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
 {{- end }}

@@ -6,7 +6,9 @@
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $before) | nindent 2 }}
-data: {{- include "relay.configFiles" . | nindent 2 }}
+{{- /* The Service may not exist yet either, so these hooks get no default wake URL. */}}
+{{- $withoutService := set (deepCopy .Values) "service" (dict "enabled" false) }}
+data: {{- include "relay.configFiles" (dict "Values" $withoutService) | nindent 2 }}
 {{- $account := include "relay.serviceAccount" . }}
 {{- if .Values.serviceAccount.create }}
 {{- $account = printf "%s-setup" (include "relay.fullname" .) }}
@@ -17,16 +19,16 @@ kind: ServiceAccount
 metadata: {{- include "relay.metadata" (dict "root" $ "suffix" "-setup" "annotations" $annotations) | nindent 2 }}
 automountServiceAccountToken: false
 {{- end }}
-{{- $pod := dict "root" $ "config" (printf "%s-setup" (include "relay.fullname" .)) "serviceAccount" $account }}
+{{- $config := printf "%s-setup" (include "relay.fullname" .) }}
 {{- $own := default dict .Values.setup.annotations }}
 {{- $policy := pick $own "helm.sh/hook-delete-policy" }}
 {{- $flags := ternary (list "--skip-unreachable") list (not (empty .Values.setup.skipUnreachable)) }}
 {{- if .Values.migrate.enabled }}
 ---
 {{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 0) | fromYaml) $own }}
-{{- $container := include "relay.container" (dict "root" $ "name" "migrate" "owner" true "args" (prepend $flags "migrate")) }}
+{{- $pod := dict "root" $ "config" $config "serviceAccount" $account "name" "migrate" "args" (prepend $flags "migrate") "owner" true "reads" list }}
 {{- $deadline := .Values.setup.activeDeadlineSeconds }}
-{{ include "relay.job" (dict "root" $ "suffix" "-setup" "annotations" $annotations "deadline" $deadline "pod" (merge (dict "owner" true) $pod) "container" $container) }}
+{{ include "relay.job" (dict "root" $ "suffix" "-setup" "annotations" $annotations "deadline" $deadline "pod" $pod) }}
 {{- end }}
 {{- if $syncs }}
 ---
@@ -35,9 +37,15 @@ automountServiceAccountToken: false
 {{- $arguments = concat $arguments (list "--retire" .) }}
 {{- end }}
 {{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 1) | fromYaml) $own }}
-{{- $container := include "relay.container" (dict "root" $ "name" "sync" "args" $arguments) }}
+{{- /* `relay sync` validates these secrets, so that it never registers a destination that replicas cannot serve. */}}
+{{- $reads := list "destinations" "defaults" "endpoints" }}
+{{- /* The environment may set the wake URL too. */}}
+{{- if or ((.Values.config).web).wake_url .Values.extraEnvFrom (contains "RELAY_WEB_WAKE_URL" (toJson .Values.extraEnv)) }}
+{{- $reads = append $reads "web.wake_token" }}
+{{- end }}
+{{- $pod := dict "root" $ "config" $config "serviceAccount" $account "name" "sync" "args" $arguments "reads" $reads }}
 {{- /* Stay below Helm's default 300 s timeout, so that the Job still ends if Helm is interrupted and cannot delete it. */}}
 {{- $deadline := min .Values.setup.activeDeadlineSeconds 240 }}
-{{ include "relay.job" (dict "root" $ "suffix" "-sync" "annotations" $annotations "deadline" $deadline "pod" $pod "container" $container) }}
+{{ include "relay.job" (dict "root" $ "suffix" "-sync" "annotations" $annotations "deadline" $deadline "pod" $pod) }}
 {{- end }}
 {{- end }}

@@ -21,7 +21,9 @@ def test_every_pod_gets_a_valid_configuration(row: str, tmp_path: Path) -> None:
     for number, owner in enumerate(pod_specs(rendered)):
         settings = load_pod_settings(rendered, owner, tmp_path / str(number), SECRET_VALUES)
         destinations = {} if owner == "Deployment relay-portal" else MATRIX[row].get("destinations", {})
-        assert {each.name for each in settings.resolved_destinations()} == set(destinations)
+        assert settings.destination_names() == set(destinations)
+        if not owner.endswith(("-setup", "-served", "-deliver")):
+            assert {each.name for each in settings.resolved_destinations()} == set(destinations)
 
 
 @pytest.mark.parametrize("row", MATRIX)

@@ -16,8 +16,8 @@ def values(section: Values, **others: object) -> Values:
     return DATABASE | {"config": {"endpoints": ENDPOINTS | section}} | others
 
 
-@pytest.mark.parametrize("owner", ["Job relay-setup", "Job relay-sync", "Deployment relay"])
-def test_hooks_and_replicas_get_the_endpoint_settings_and_encryption_key(
+@pytest.mark.parametrize("owner", ["Job relay-sync", "Deployment relay"])
+def test_sync_and_replicas_get_the_endpoint_settings_and_encryption_key(
     engine: Engine, owner: str, tmp_path: Path
 ) -> None:
     settings = load_pod_settings(engine.render(values({})), owner, tmp_path, SECRET_VALUES | {"relay-endpoints": KEY})

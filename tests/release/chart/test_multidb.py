@@ -1,19 +1,14 @@
 """The chart with multiple databases."""
 
 import json
-import shutil
-import subprocess
-import sys
 from pathlib import Path
 
-import psycopg
 import pytest
 
 from relay.config.multidb import section as multidb_section
 from tests.release.chart.configuration import SECRET_VALUES, load_pod_settings
 from tests.release.chart.pod import pod_specs
-from tests.release.chart.values import RELEASED_VALUES
-from tests.support.chart.helm import CHART, Engine, Helm4
+from tests.support.chart.helm import Engine, Helm4
 from tests.support.chart.matrix import MATRIX
 
 VALUES = MATRIX["several databases"]
@@ -49,24 +44,6 @@ def test_hook_jobs_get_skip_unreachable_only_if_configured(engine: Engine, flags
     assert arguments == [["migrate", *flags], ["sync", *flags, "--retire", "old"]]
 
 
-def test_upgrade_with_reuse_values_can_add_named_databases(engine: Engine, tmp_path: Path) -> None:
-    chart = shutil.copytree(CHART, tmp_path / "relay")
-    shutil.copy(RELEASED_VALUES, chart / "values.yaml")
-    assert pod_specs(engine.render(VALUES, chart)) == pod_specs(engine.render(VALUES))
-
-
-@pytest.mark.parametrize(("chosen", "expected"), [([], "north"), (["south"], "south")])
-def test_helm_test_inserts_its_job_into_the_chosen_or_first_database(
-    several, tmp_path: Path, chosen: list[str], expected: str
-) -> None:
-    """No replica runs, so a CHECK constraint named after each database reveals where the script tried to insert."""
-    dsns = several("north", "south")
-    for name, dsn in dsns.items():
-        with psycopg.connect(dsn) as connection:
-            connection.execute("INSERT INTO outbox.destination (name) VALUES ('billing')")
-            connection.execute(f"ALTER TABLE outbox.job ADD CONSTRAINT refused_by_{name} CHECK (false)".encode())
-    file = tmp_path / "relay.yaml"
-    file.write_text(json.dumps({"databases": {"named": {name: {"dsn": dsn} for name, dsn in dsns.items()}}}))
-    argv = [sys.executable, CHART / "files/deliver.py", "billing", *chosen]
-    done = subprocess.run(argv, env={"RELAY_CONFIG": str(file)}, capture_output=True, text=True, check=False)
-    assert f"refused_by_{expected}" in done.stderr
+def test_helm_test_inserts_its_job_into_the_chosen_database(engine: Engine) -> None:
+    [container] = pod_specs(engine.render(VALUES))["Pod relay-deliver"]["containers"]
+    assert container["args"] == ["ping-job", "billing", "--database", "north"]

@@ -1,7 +1,5 @@
 """Helm values shared by several chart tests."""
 
-from pathlib import Path
-
 import yaml
 
 from tests.support.chart.matrix import MATRIX
@@ -11,4 +9,3 @@ from tests.support.markdown import snippet
 SLEEP_VALUES = yaml.safe_load(snippet("docs/deploy/chart-examples.md", "values sleep"))
 WITH_PORTAL = MATRIX["portal"] | {"config": merge_groups(MATRIX["portal"]["config"], SLEEP_VALUES["config"])}
 TOKEN = "a-token-that-wakes-and-opens-nothing-else"
-RELEASED_VALUES = Path(__file__).with_name("values-c051702.yaml")

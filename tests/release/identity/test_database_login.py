@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 
@@ -21,7 +19,6 @@ from tests.support.fake_clouds import POD_TOKEN, REGION, FakeAws, FakeGoogle, Fa
 from tests.support.installation import Installation
 from tests.support.ports import free_port
 from tests.support.receiver import Receiver
-from tests.support.repository import ROOT
 from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 
 ROLES = """
@@ -32,7 +29,6 @@ CREATE ROLE owner LOGIN CREATEROLE
 INSERT = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
 ENCRYPTED = "SELECT every(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE usename = 'relay'"
 RDS = "app.c0ffee.us-east-2.rds.amazonaws.com"
-FILES = ROOT / "charts/relay/files"
 TENANTS = [f"tenant_{number}" for number in range(6)]
 
 Relay = Callable[..., Installation]
@@ -335,7 +331,7 @@ async def test_portal_logs_in_with_a_cloud_identity(google: FakeGoogle, relay: R
     assert await portal.stop() == 0
 
 
-async def test_chart_scripts_log_in_with_a_cloud_identity(
+async def test_commands_of_the_helm_hooks_log_in_with_a_cloud_identity(
     google: FakeGoogle, relay: Relay, server: CloudDatabase
 ) -> None:
     installation = relay("google", google)
@@ -343,14 +339,11 @@ async def test_chart_scripts_log_in_with_a_cloud_identity(
     installation.environment["RELAY_DATABASE_DSN"] = server.dsn(user="owner")
     server.run("GRANT pg_read_all_data, pg_write_all_data, outbox_producer TO owner")
     for arguments, words in (
-        (["served.py", "outbox", "relay", "0"], "every registered destination is served"),
-        (["deliver.py", "shop"], "was delivered to shop"),
+        (["check-served"], "every registered destination is served"),
+        (["ping-job", "shop"], "was delivered to shop"),
     ):
-        argv = [sys.executable, FILES / arguments[0], *arguments[1:]]
-        done = await asyncio.to_thread(
-            subprocess.run, argv, env=installation.environment, capture_output=True, text=True
-        )
-        assert words in done.stdout, done.stderr
+        done = await installation.command(*arguments)
+        assert words in done.output, done.error
     assert await replica.stop() == 0
 
 

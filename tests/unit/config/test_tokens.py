@@ -118,9 +118,3 @@ def test_wake_url_does_not_require_other_tokens_or_a_web_port(loaded: Load) -> N
     settings = loaded(f"{web}\ndestinations: {{a: {{url: 'https://a.example', signed: false}}}}", ONE=ONE)
     assert settings.resolved_wake_address() == WakeAddress("http://relay", ONE)
     assert [each for each in warnings(settings) if "wake" in each] == []
-
-
-def test_wake_url_set_by_the_user_overrides_the_helm_charts_wake_url(loaded) -> None:
-    variables = {"RELAY_WEB_WAKE_TOKEN": ONE, "OUTBOX_RELAY_WAKE_URL": "http://service"}
-    assert loaded("", **variables).web.wake_url == "http://service"
-    assert loaded("", **variables, RELAY_WEB_WAKE_URL="http://own").web.wake_url == "http://own"

@@ -33,10 +33,8 @@ def test_all_statements_except_heartbeat_use_the_standard_liveness_condition() -
         ("schema/fleet.sql", f"seen_at > now() - {LITERAL}"),
         ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g})"),
         ("schema/endpoints.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g} THEN"),
-        # The Helm hook also runs in the images of earlier releases, which do not define `HEARTBEAT_TTL_S`.
-        ("charts/relay/files/served.py", ALIVE.format(LITERAL)),
     ],
-    ids=["longest wait", "idle flag", "idle flag of endpoints", "chart"],
+    ids=["longest wait", "idle flag", "idle flag of endpoints"],
 )
-def test_hardcoded_heartbeat_ttl_in_the_schema_and_chart_matches_the_constant(file: str, condition: str) -> None:
+def test_hardcoded_heartbeat_ttl_in_the_schema_matches_the_constant(file: str, condition: str) -> None:
     assert condition in text(file)

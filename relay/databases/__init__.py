@@ -1,1 +1,0 @@
-"""Compatibility alias for Helm chart scripts. The code is in `relay.multidb`."""
