@@ -31,7 +31,7 @@ def test_all_statements_except_heartbeat_use_the_standard_liveness_condition() -
     ("file", "condition"),
     [
         ("schema/fleet.sql", f"seen_at > now() - {LITERAL}"),
-        ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g})"),
+        ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g}\n"),
         ("schema/endpoints.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g} THEN"),
     ],
     ids=["longest wait", "idle flag", "idle flag of endpoints"],
