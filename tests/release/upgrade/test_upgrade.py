@@ -119,7 +119,7 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
         uses = await create_dependents(connection)
 
         assert (await old.command("sync")).code == 0
-        replicas = await old.start_two()
+        replicas = list(await old.start_two())
         producers = Producers(new_database, TOPICS.get(schema, ["order.paid"]), lock_timeout)
         async with asyncio.TaskGroup() as group:
             for name in range(3):
@@ -154,7 +154,7 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
         assert [(await old.command(verb)).code for verb in ("sync", "status", "check")] == [0, 0, 0]
         assert await (await old.start("later")).stop() == 0
     else:
-        started = await old.spawn("later")
-        assert (await started.ended(), "upgrade this replica" in started.log) == (4, True), started.log
+        started = await old.command("run")
+        assert (started.code, "upgrade this replica" in started.error) == (4, True), started.error
     await old.close()
     await new.close()
