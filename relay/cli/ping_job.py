@@ -6,6 +6,7 @@ from relay.cli.multidb.targets import select_database_or_first
 from relay.cli.options import destination_argument, duration_callback
 from relay.cli.printing import database_context, print_notice
 from relay.cli.runner import async_command, open_database
+from relay.operator.destinations.registry import Destinations
 from relay.operator.trials.ping_job import send_ping_job
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
@@ -40,6 +41,7 @@ async def ping_job(context: click.Context, *, destination: str, wait_s: float) -
     section = settings.database
     with database_context(section.name):
         async with open_database(settings, wake=True) as database:
+            await Destinations(database).reject_unknown(destination, settings.destination_names())
             job = await send_ping_job(database, destination, wait_s=wait_s + (section.visit_s if section.sleeps else 0))
         subject = f"job {job.id} of {section.name}" if section.name else f"job {job.id}"
         if job.status != "done":

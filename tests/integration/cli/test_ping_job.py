@@ -49,6 +49,12 @@ async def test_command_fails_when_no_replica_delivers_the_job_in_time(relay: Rel
     assert re.search(r"job (\d+) for billing is pending after 0 attempts; .*`relay job show \1`", result.err)
 
 
+@pytest.mark.parametrize("name", ["biling", "Bad Name"])
+async def test_unknown_destination_is_rejected_without_inserting_a_job(relay: Relay, database: str, name: str) -> None:
+    result = await relay("ping-job", name)
+    assert (result.code, f"there is no destination {name}" in result.err, query(database, JOBS)) == (5, True, [])
+
+
 async def test_job_is_inserted_in_strict_mode(several, relay: Relay) -> None:
     dsn = several("strict")["strict"]
     query(dsn, "SELECT outbox.set_strict_mode('error')")
