@@ -113,7 +113,7 @@ _ALIASES = [
 def _marked(draw: st.DrawFn) -> bytes:
     """Generates a mix of YAML syntax fragments and a secret, in one of the encodings that editors use."""
     few = st.lists(st.sampled_from([*_MARKS, SECRET, "database: ", "dsn: ", "\n", "\n  ", "a: "]) | texts, max_size=9)
-    text = draw(st.sampled_from(["", "a: &a 1\n", "log:\n  level: ", *_ALIASES])) + "".join(draw(few))
+    text = draw(st.sampled_from(["", "a: &a 1\n", "database:\n  password: ", *_ALIASES])) + "".join(draw(few))
     encoding = draw(
         st.sampled_from(["utf-8", "utf-8", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-32", "latin-1"])
     )
