@@ -30,7 +30,7 @@ MISTAKES = {
     "TABLE replay_job": "ALTER TABLE outbox.replay_job ALTER answer TYPE varchar",
     "TABLE attempt": "ALTER TABLE outbox.attempt DROP CONSTRAINT attempt_response_is_at_most_4_kib",
     "TABLE traffic": "ALTER TABLE outbox.traffic SET (fillfactor = 71)",
-    "TABLE job": "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTENDED",
+    "TABLE job": "ALTER TABLE outbox.job ALTER payload SET STORAGE EXTERNAL",
     "SEQUENCE job_id_seq": "ALTER TABLE outbox.job ALTER id SET CACHE 2",
     "INDEX job_dead": "DROP INDEX outbox.job_dead",
     "TRIGGER replay replay_tell": "ALTER TABLE outbox.replay DISABLE TRIGGER replay_tell",
