@@ -46,12 +46,7 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
 def header_codec(content_type: str) -> str | None:
     """Returns the codec for the charset in a Content-Type header, or None if it is missing or unsupported."""
     match = _CHARSET.search(content_type)
-    return charset_codec(match[1]) if match else None
-
-
-def charset_codec(charset: str) -> str | None:
-    """Returns the codec for a charset name, or None if it is unsupported."""
-    name = charset.lower().replace("-", "_")
+    name = match[1].lower().replace("-", "_") if match else ""
     name = _WEB_NAMES.get(name) or aliases.get(name, name)
     name = _SUPERSETS.get(name, name)
     return name if _ALLOWED_CODECS.fullmatch(name) else None

@@ -15,7 +15,7 @@ from relay.model.filter import (
 )
 from relay.rules.matching.filter_syntax import BODILESS_STATUSES
 from relay.rules.matching.filters import UNREADABLE, matches_predicate, parse_payload, possible_results
-from relay.rules.outcomes.body_decoding import DecodedBody, decode_body
+from relay.rules.outcomes.response_body import header_codec
 
 
 def check_body(response: Response, destination: Destination, template: RequestTemplate) -> BodyCheckError | None:
@@ -35,18 +35,19 @@ def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | Non
     if isinstance(response.full_body, BodyCheckError):
         return response.full_body
     raw = response.full_body
-    body = decode_body(raw, response.headers.get("content-type", ""))
-    if body is None:
+    try:
+        text = raw.decode(header_codec(response.headers.get("content-type", "")) or "utf-8", "replace")
+    except (LookupError, OSError):  # importing a codec on first use needs a file descriptor
         return BodyCheckError.NOT_TEXT
-    document = parse_payload(body.text.encode())
-    results = possible_results(check.predicate, lambda condition: _condition_results(condition, raw, body, document))
+    document = parse_payload(text.strip("\ufeff\0").encode())
+    results = possible_results(check.predicate, lambda condition: _condition_results(condition, raw, text, document))
     if results == {True}:
         return None
-    if not body.text:
+    if not text:
         return BodyCheckError.EMPTY
     if results == {False}:
         return BodyCheckError.MISMATCH
-    lacks_json = body.is_exact and document is UNREADABLE and _has_path(check.predicate)
+    lacks_json = _is_intact(text) and document is UNREADABLE and _has_path(check.predicate)
     return BodyCheckError.NOT_JSON if lacks_json else BodyCheckError.NOT_TEXT
 
 
@@ -56,23 +57,23 @@ def _has_path(predicate: Predicate) -> bool:
     return not isinstance(predicate, Contains)
 
 
-def _condition_results(condition: Condition, raw: bytes, body: DecodedBody, document: object) -> set[bool]:
-    """Returns a condition's result, or both results if a wrong decoding could have decided it."""
+def _condition_results(condition: Condition, raw: bytes, text: str, document: object) -> set[bool]:
+    """Returns a condition's result, or both results if a wrong charset could have decided it."""
     operands = _string_operands(condition)
-    is_reliable = body.is_exact and not any(_is_garbled(string, raw, body.text) for string in operands)
+    # Servers often declare a default charset for UTF-8 text, which hides an operand that the raw body contains.
+    is_reliable = _is_intact(text) and all(
+        each in text or each.encode(errors="replace") not in raw for each in operands
+    )
     if isinstance(condition, Contains):
-        return {True} if matches_predicate(condition, body.text) else {False, not is_reliable}
+        return {True} if matches_predicate(condition, text) else {False, not is_reliable}
     # A body that parses as JSON has intact ASCII characters.
     if document is not UNREADABLE and (is_reliable or all(map(str.isascii, operands))):
         return {matches_predicate(condition, document)}
     return {True, False}
 
 
-def _is_garbled(string: str, raw: bytes, text: str) -> bool:
-    """Whether the body contains `string` in one of the two most common charsets, but was decoded with another."""
-    in_cp1252 = string.encode("cp1252", "ignore")
-    is_in_cp1252 = len(in_cp1252) == len(string) and in_cp1252 in raw and text.encode() != raw
-    return string not in text and (is_in_cp1252 or string.encode(errors="replace") in raw)
+def _is_intact(text: str) -> bool:
+    return "\ufffd" not in text and "\0" not in text
 
 
 def _string_operands(condition: Condition) -> list[str]:
