@@ -53,8 +53,7 @@ async def migrate(
     The command also creates the outbox_producer, outbox_relay and outbox_reader roles. If the user cannot create roles,
     the outbox is installed without them, for use with a single database login.
 
-    A new outbox stores large payloads compressed, unless the configuration has a `databases` section or you use --sql.
-    See `relay compression`.
+    A new outbox stores large payloads compressed. See `relay compression`.
 
     If the configuration has an `endpoints` section, the command also builds two indexes and creates the
     outbox_endpoints role. The --sql output does not include those indexes or that role, and --check exits with code 1

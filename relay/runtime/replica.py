@@ -41,9 +41,6 @@ class Replica:
         self.process = process
         self._migrates = migrates
         self.wake_forwarder = WakeForwarder(process.settings)
-        #: The delivery counters in single-database mode. With multiple databases, each has its own and these stay
-        #: empty.
-        self.counters = Counters(process.destinations)
         self._multidb = process.settings.databases.is_present
         self._databases = DatabaseSupervisor(process, self._database_options, on_stopped=self.wake_forwarder.forward)
         self._single: DatabaseRunner | None = None if self._multidb else self._databases.by_name[""]
@@ -57,8 +54,9 @@ class Replica:
         process = self.process
         if self._multidb:
             return DatabaseOptions(Counters(()), auto_sync=True, compared_settings=None, logs_as_listed=True)
+        counters = Counters(process.destinations)
         return DatabaseOptions(
-            self.counters, auto_sync=False, compared_settings=process.settings, logs_as_listed=process.until_idle
+            counters, auto_sync=False, compared_settings=process.settings, logs_as_listed=process.until_idle
         )
 
     async def check(self, timeout_s: float = STARTUP_TIMEOUT_S, kept: Topics | None = None) -> str | None:

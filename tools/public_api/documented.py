@@ -16,6 +16,7 @@ _MANUAL = (
     "charts/*/README.md",
     "producers/*/README.md",
     "receivers/*/README.md",
+    "schema/README.md",
     "docs/concepts.md",
     "docs/getting-started.md",
     *(f"docs/{section}/*.md" for section in ("deploy", "operate", "produce", "receive", "reference")),
