@@ -12,7 +12,8 @@ _CHARSET = re.compile(r""";\s*charset\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECA
 # Allowlist of codecs, because the charset name comes from the receiver. Python has codecs that are not charsets, and it
 # caches every name that is looked up.
 _ALLOWED_CODECS = re.compile(
-    r"cp(125[0-8]|866|874|932|949)|iso8859_([2-9]|1[013-6])|koi8_[ru]|euc_(jp|kr)|iso2022_jp|gb18030|big5|utf_16(_[lb]e)?"
+    r"cp(125[0-8]|866|874|932|949)|iso8859_([2-9]|1[013-6])|koi8_[ru]|euc_(jp|kr)|iso2022_jp|gb18030|big5"
+    r"|utf_(16|32)(_[lb]e)?"
 )
 # Maps a charset to its superset. Servers often declare the former for text that uses characters of the latter.
 _SUPERSETS = {"latin_1": "cp1252", "ascii": "cp1252", "shift_jis": "cp932", "gb2312": "gb18030", "gbk": "gb18030"}
@@ -37,7 +38,7 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
     # so a body that is valid UTF-8 is not converted.
     if codec is None or (b"\0" not in body and _try_decode(body, "utf_8") is not None):
         return body
-    if codec.startswith("utf_16") and body != response.body:  # redaction inserted text that is not UTF-16
+    if codec.startswith("utf_") and body != response.body:  # redaction inserted text in another encoding
         return body
     text = _try_decode(body, codec)
     return body if text is None else redact(text.encode(), redactions)

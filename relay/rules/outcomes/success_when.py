@@ -1,5 +1,7 @@
 """Checks the body of an otherwise successful response against the `success_when` setting."""
 
+from typing import NamedTuple
+
 from relay.model.delivery import BodyCheckError, Response
 from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import (
@@ -18,6 +20,13 @@ from relay.rules.matching.filters import UNREADABLE, matches_predicate, parse_pa
 from relay.rules.outcomes.response_body import header_codec
 
 
+class _Body(NamedTuple):
+    raw: bytes
+    text: str
+    document: object
+    is_intact: bool
+
+
 def check_body(response: Response, destination: Destination, template: RequestTemplate) -> BodyCheckError | None:
     """Returns why the body fails the check, or None if it passes or no check applies.
 
@@ -34,20 +43,22 @@ def check_body(response: Response, destination: Destination, template: RequestTe
 def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | None:
     if isinstance(response.full_body, BodyCheckError):
         return response.full_body
-    raw = response.full_body
+    raw, codec = response.full_body, header_codec(response.headers.get("content-type", "")) or "utf-8"
     try:
-        text = raw.decode(header_codec(response.headers.get("content-type", "")) or "utf-8", "replace")
+        text = raw.decode(codec, "replace")
     except (LookupError, OSError):  # importing a codec on first use needs a file descriptor
         return BodyCheckError.NOT_TEXT
-    document = parse_payload(text.strip("\ufeff\0").encode())
-    results = possible_results(check.predicate, lambda condition: _condition_results(condition, raw, text, document))
+    # NUL and ESC are what UTF-16 and ISO-2022-JP look like in another charset.
+    is_intact = text == raw.decode(codec, "ignore") and "\0" not in text and "\x1b" not in text
+    body = _Body(raw, text, parse_payload(text.strip("\ufeff\0").encode()), is_intact)
+    results = possible_results(check.predicate, lambda condition: _condition_results(condition, body))
     if results == {True}:
         return None
     if not text:
         return BodyCheckError.EMPTY
     if results == {False}:
         return BodyCheckError.MISMATCH
-    lacks_json = _is_intact(text) and document is UNREADABLE and _has_path(check.predicate)
+    lacks_json = is_intact and body.document is UNREADABLE and _has_path(check.predicate)
     return BodyCheckError.NOT_JSON if lacks_json else BodyCheckError.NOT_TEXT
 
 
@@ -57,23 +68,19 @@ def _has_path(predicate: Predicate) -> bool:
     return not isinstance(predicate, Contains)
 
 
-def _condition_results(condition: Condition, raw: bytes, text: str, document: object) -> set[bool]:
+def _condition_results(condition: Condition, body: _Body) -> set[bool]:
     """Returns a condition's result, or both results if a wrong charset could have decided it."""
     operands = _string_operands(condition)
-    # Servers often declare a default charset for UTF-8 text, which hides an operand that the raw body contains.
-    is_reliable = _is_intact(text) and all(
-        each in text or each.encode(errors="replace") not in raw for each in operands
-    )
+    # A wrong charset or byte order can hide an operand that the raw body contains.
+    raw = body.raw.replace(b"\0", b"")
+    is_hidden = any(each not in body.text and each.encode(errors="replace") in raw for each in operands)
+    is_reliable = body.is_intact and not is_hidden
     if isinstance(condition, Contains):
-        return {True} if matches_predicate(condition, text) else {False, not is_reliable}
+        return {True} if matches_predicate(condition, body.text) else {False, not is_reliable}
     # A body that parses as JSON has intact ASCII characters.
-    if document is not UNREADABLE and (is_reliable or all(map(str.isascii, operands))):
-        return {matches_predicate(condition, document)}
+    if body.document is not UNREADABLE and (is_reliable or all(map(str.isascii, operands))):
+        return {matches_predicate(condition, body.document)}
     return {True, False}
-
-
-def _is_intact(text: str) -> bool:
-    return "\ufffd" not in text and "\0" not in text
 
 
 def _string_operands(condition: Condition) -> list[str]:

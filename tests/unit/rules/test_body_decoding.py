@@ -28,6 +28,8 @@ def check_error(check, body, charset=""):
         ("", "受付", "cp932", "Windows-31J"),
         ("", "受付", "iso2022_jp", "ISO-2022-JP"),
         ("\ufeff", "受付", "utf-8", ""),
+        ("\ufffd", "reçu", "utf-8", "UTF-8"),
+        ("", "reçu", "utf-32-le", "UTF-32LE"),
         ("\ufeff", "受付", "utf-16-be", "UTF-16"),
     ],
 )
@@ -50,6 +52,7 @@ def test_only_a_positive_contains_passes_on_a_damaged_body(body):
         ("ошибка", "ошибка".encode(), "ISO-8859-1"),
         ("ошибка", (PROLOG % "windows-1251" + "ошибка").encode("cp1251"), ""),
         ("ошибка", "ошибка".encode("utf-16"), ""),
+        ("失敗", (PROLOG % "ISO-2022-JP" + "失敗").encode("iso2022_jp"), ""),
     ],
 )
 def test_wrong_charset_does_not_hide_a_non_ascii_error(word, body, charset):
@@ -117,6 +120,8 @@ def test_check_that_depends_on_non_ascii_text_fails_if_the_charset_is_unknown(ch
         (b"error\0\0\0", ""),
         (codecs.BOM_UTF16_LE + b"error", ""),
         ("error é!".encode("latin-1"), "utf-16"),
+        ("error".encode("utf-16-be"), "utf-16"),
+        ("error".encode("utf-16-be"), "utf-16le"),
     ],
 )
 def test_unreadable_or_mislabeled_error_does_not_pass_a_negated_check(body, charset):
