@@ -13,7 +13,7 @@ from tests.support.modes import Mode, modes
 from tests.support.queries import Connection, rows, until
 from tests.support.receiver import Arrival, Receiver, accept
 from tests.support.responders import never_respond
-from tests.support.retries import put_in_backoff
+from tests.support.retries import insert_planned
 
 # An endpoint gets at most 4 concurrent requests until its first response.
 SLOTS = 4
@@ -73,7 +73,8 @@ async def test_early_retry_interrupted_by_a_crash_is_repeated_with_the_same_idem
 ) -> None:
     await mode.configure("shop")
     receiver.responder = never_respond
-    await put_in_backoff(connection, await mode.insert("shop"))
+    await insert_planned(connection)
+    await connection.execute("UPDATE outbox.job SET run_at = now()")
     killed = await mode.start("killed")
     await receiver.wait_arrived(1)
 

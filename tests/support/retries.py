@@ -1,4 +1,4 @@
-"""Creates jobs in retry backoff, as after an outage. Only `insert_planned` writes columns added in release 1.12."""
+"""Creates jobs in retry backoff, as after an outage. Only `insert_planned` records how the jobs failed."""
 
 from tests.support.queries import Connection
 

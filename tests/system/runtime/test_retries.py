@@ -13,7 +13,7 @@ from tests.support.modes import modes
 from tests.support.queries import counts, rows, until, value
 from tests.support.receiver import accept, status
 from tests.support.responders import never_respond
-from tests.support.retries import insert_planned, insert_waiting
+from tests.support.retries import insert_planned
 
 INSERT = """INSERT INTO outbox.job (topic, destination, entity_key, payload)
             SELECT %s, 'shop', %s, '{}' FROM generate_series(1, %s)"""
@@ -27,6 +27,12 @@ def shop(installation, receiver):
 
     configure()
     return configure
+
+
+async def insert_after_outage(connection, *, jobs):
+    """Inserts retries that are due in an hour, except for the first, whose delivery shows the recovery."""
+    first, *_ = await insert_planned(connection, jobs=jobs, status=503)
+    await connection.execute("UPDATE outbox.job SET run_at = now() WHERE id = %s", [first])
 
 
 async def run(installation):
@@ -63,7 +69,7 @@ async def test_until_idle_run_sends_waiting_retries_early_within_the_rate_limit(
     shop, installation, connection, receiver
 ):
     shop(rate_per_s=1.5, max_in_flight=1)
-    await insert_waiting(connection, jobs=4, status=503)
+    await insert_after_outage(connection, jobs=4)
 
     summary = await run(installation)
 
@@ -72,13 +78,13 @@ async def test_until_idle_run_sends_waiting_retries_early_within_the_rate_limit(
 
 
 @pytest.mark.parametrize(
-    ("retry", "delivered"), [({"base_s": 5}, 0), ({"early": False}, 0), ({"cap_s": 600, "early": True}, 3)]
+    ("retry", "delivered"), [({"base_s": 5}, 1), ({"early": False}, 1), ({"cap_s": 600, "early": True}, 3)]
 )
 async def test_custom_retry_delays_disable_early_tries_unless_retry_early_is_true(
     shop, installation, connection, retry, delivered
 ):
     shop(retry=retry)
-    await insert_waiting(connection, jobs=3, status=503)
+    await insert_after_outage(connection, jobs=3)
     assert (await run(installation))["delivered"] == delivered
 
 
@@ -88,7 +94,7 @@ async def test_early_tries_respect_the_retry_after_header(shop, installation, co
 
     shop(max_in_flight=1)
     receiver.responder = respond
-    await insert_waiting(connection, jobs=5, status=503)
+    await insert_after_outage(connection, jobs=5)
 
     await run(installation)
     await connection.execute("UPDATE outbox.sample SET taken_at = '-infinity'")  # forces maintenance in the next run
