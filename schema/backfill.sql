@@ -70,8 +70,8 @@ COMMENT ON COLUMN outbox.backfill.lacking IS
 -- fall below it.
 --
 -- The number of jobs is estimated without a scan, as the smaller of two upper bounds: the span of existing ids, and the
--- size of the primary key index at 20 bytes per entry. The second is needed because outbox.advance_ids
--- (maintenance.sql) leaves large gaps in the ids.
+-- size of the primary key index at 20 bytes per entry. The second is needed because restarts and restores leave
+-- large gaps in the ids (ids.sql).
 CREATE FUNCTION outbox.reserve_ids(OUT first_id bigint, OUT last_id bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -81,19 +81,11 @@ DECLARE
     -- Some jobs may be inserted while the backfill waits for open transactions.
     jobs bigint := (SELECT least(coalesce(max(j.id) - min(j.id), 0), pg_relation_size('outbox.job_pkey') / 20) + 10000000
                       FROM outbox.job j);
-    drawn bigint;
-    clock_id bigint;
 BEGIN
     PERFORM pg_advisory_xact_lock(7236828794);
-    drawn := nextval('outbox.job_id_seq');
-    first_id := drawn + 1000000;
+    PERFORM outbox.ensure_fresh_ids();
+    first_id := nextval('outbox.job_id_seq') + 1000000;
     last_id := first_id + jobs;
-    clock_id := extract(epoch FROM clock_timestamp()) * 1000000;
-    IF drawn <= clock_id AND clock_id < last_id THEN
-        RAISE EXCEPTION 'job ids were advanced a moment ago, and must not pass the clock: begin the backfill in % s',
-                        ceil((last_id - clock_id) / 1000000.0)
-            USING ERRCODE = 'sequence_generator_limit_exceeded';
-    END IF;
     PERFORM setval('outbox.job_id_seq', last_id);
 END
 $$;

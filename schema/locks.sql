@@ -4,7 +4,8 @@
 -- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 
 CREATE TABLE outbox.mutex (
-    kind text NOT NULL, -- 'destination' (total_locks.sql), 'tenant' (outbox.add_endpoint) or 'capture' (capture.sql)
+    -- 'destination' (total_locks.sql), 'tenant' (outbox.add_endpoint), 'capture' (capture.sql) or 'ids' (ids.sql)
+    kind text NOT NULL,
     name text NOT NULL,
     CONSTRAINT mutex_pkey PRIMARY KEY (kind, name)
 );

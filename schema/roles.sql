@@ -33,6 +33,9 @@ GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 
+-- Any role that runs pg_dump has to read this sequence, whose value is only a hash.
+GRANT SELECT ON SEQUENCE outbox.job_id_stamp TO PUBLIC;
+
 
 -- outbox_producer: applications
 --

@@ -8,6 +8,7 @@ from pathlib import Path
 import psycopg
 from psycopg import sql
 
+from relay.database.statements import SQL
 from relay.local import postgres
 from relay.local.sandbox import Sandbox, log_tail
 from tests.support.ports import free_port
@@ -35,7 +36,10 @@ class Postgres(postgres.Postgres):
         self.collation = collation
 
     def create_database(self, name: str, *, template: str | None = None) -> str:
-        """Creates a database and returns its DSN. The optional `template` database must have no connections."""
+        """Creates a database and returns its DSN. The optional `template` database must have no connections.
+
+        A copy of an outbox stands in for a new installation, so its job ids continue instead of advancing to the clock.
+        """
         names = sql.Identifier(name), sql.Identifier(template or ("template0" if self.collation else "template1"))
         statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(*names)
         if self.collation and not template:
@@ -46,6 +50,10 @@ class Postgres(postgres.Postgres):
             if has_cheap_checkpoints and connection.info.server_version >= 150000:
                 statement += sql.SQL(" STRATEGY FILE_COPY")
             connection.execute(statement)
+        if template:
+            with psycopg.connect(self.dsn(name), autocommit=True) as connection:
+                if connection.execute("SELECT to_regclass('outbox.job_id_stamp')").fetchone() != (None,):
+                    connection.execute(SQL["stamp_new_outbox"])
         return self.dsn(name)
 
     def start(self, *, standby: bool = False) -> None:

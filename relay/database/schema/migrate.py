@@ -86,7 +86,8 @@ async def migrate(
     A new installation uses the relay's roles if they exist or can be created, unless `roles` is False. An existing
     installation without roles gets them only if `roles` is True.
 
-    A new installation stores large payloads compressed. An existing installation keeps its setting.
+    A new installation stores large payloads compressed, and its job ids start at 1. An existing installation keeps its
+    compression setting.
 
     Any number of processes may call this concurrently. Only one applies the migrations, while it holds an advisory lock
     on a second connection. If `skip_if_ready` is true, the call does not wait for that lock, or stops waiting, once it
@@ -125,9 +126,16 @@ async def migrate(
                 # A partial schema lacks some of the columns that the statement changes.
                 if is_new and migrations == known_migrations():
                     await set_compression(worker, enabled=True)
+                    await _stamp_new_outbox(worker)
                 return applied
     report("nothing to do")
     return []
+
+
+async def _stamp_new_outbox(worker: MigrationConnection) -> None:
+    [(owner,)] = await worker.fetch("set_owner_setting")
+    async with worker.transaction(role=owner) as connection:
+        await connection.execute(SQL["stamp_new_outbox"])
 
 
 class _NothingToDoError(Exception):

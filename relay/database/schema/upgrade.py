@@ -214,7 +214,7 @@ def script_parts(after: int, *, one_login: bool) -> list[bytes]:
         if after:
             parts += _terminate(statements_after(migration, one_login=one_login))
     if not after:
-        parts += _terminate([SQL["compression_enable"]])
+        parts += _terminate([SQL["compression_enable"], SQL["stamp_new_outbox"]])
     return parts + _terminate([_BECOME_LOGIN])
 
 

@@ -32,6 +32,7 @@ UNEXPLAINED |= {
     "one_login",
     "create_roles",
     "replica_trigger",
+    "stamp_new_outbox",
     "script_check_roles",
 }
 UNEXPLAINED |= {"script_check_version", "timer_grants", "revoke_timers", "erasure_trigger"}
