@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from psycopg.conninfo import conninfo_to_dict, make_conninfo
+from psycopg.conninfo import conninfo_to_dict
 
 from relay.local.postgres import find_binaries
 from tests.release.languages.go import GO_CACHE
@@ -38,7 +38,6 @@ JPA = ":".join(
     )
     for jar in Path("/usr/share/java").glob(f"{name}.jar")
 )
-JPA_LOCK = ", LockModeType.PESSIMISTIC_WRITE"
 
 
 def page(folder: Path, name: str, language: str, *files: str) -> None:
@@ -93,33 +92,27 @@ def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, tmp_path:
     run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, str(DRIVERS / "GeneratedKeys.java"))
 
 
-def run_jpa(shop_owner: str, folder: Path, method: str) -> None:
-    """Pays order 42 with this version of the documented JPA method."""
-    with psycopg.connect(shop_owner) as connection:
-        # This trigger of the fixture would report a missing lock before strict mode does.
-        connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER aa_assert_locked")
+def run_jpa(shop: str, folder: Path, scenario: str) -> None:
+    """Runs a scenario of producers/jpa/Main.java with the documented JPA methods."""
     shutil.copytree(DRIVERS / "jpa", folder, dirs_exist_ok=True)
     main = folder / "Main.java"
-    main.write_text(main.read_text().replace("// The documented method goes here.", method))
+    methods = snippet("docs/produce/java.md", "jpa")
+    main.write_text(main.read_text().replace("// The documented methods go here.", methods))
     compiler = ["javac", "-proc:none", "--release", "8", "-Xlint:-options", "-cp", JPA]
     subprocess.run([*compiler, "Main.java", "Order.java"], cwd=folder, check=True)
-    shop = make_conninfo(shop_owner, user="shop_app")
-    run_program(shop, folder, "java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JPA}", "Main")
+    run_program(shop, folder, "java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JPA}", "Main", scenario)
 
 
-@pytest.mark.parametrize("variant", ["lock", "flush"])
-def test_jpa_example_inserts_a_job(shop_owner: str, tmp_path: Path, variant: str) -> None:
-    method = snippet("docs/produce/java.md", "jpa")
-    if variant == "flush":
-        method = method.replace(JPA_LOCK, "").replace("jdbcTemplate.", "entityManager.flush(); jdbcTemplate.")
-    run_jpa(shop_owner, tmp_path, method)
+@pytest.mark.usefixtures("uncommitted_child")
+def test_jpa_lock_does_not_wait_for_the_insert_of_a_child_row(shop: str, shop_owner: str, tmp_path: Path) -> None:
+    run_jpa(shop, tmp_path, "pay")
     assert {job[1:4] for job in jobs(shop_owner)} == {("order.paid", "orders:42", '{"order_id": 42}')}
 
 
-def test_strict_mode_rejects_jpa_without_a_lock_or_flush(shop_owner: str, tmp_path: Path) -> None:
-    with pytest.raises(AssertionError, match=r"outbox strict mode \(job_before_lock\)"):
-        run_jpa(shop_owner, tmp_path, snippet("docs/produce/java.md", "jpa").replace(JPA_LOCK, ""))
-    assert jobs(shop_owner) == []
+def test_jpa_lock_refreshes_an_order_that_is_already_loaded(shop: str, tmp_path: Path) -> None:
+    run_jpa(shop, tmp_path, "pay-after-refund")
+    with psycopg.connect(shop) as connection:
+        assert connection.execute("SELECT status FROM orders WHERE id = 42").fetchall() == [("paid",)]
 
 
 def test_go_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path) -> None:
@@ -131,6 +124,7 @@ def test_go_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: 
     assert_created(shop_owner, compact=True)
 
 
+@pytest.mark.usefixtures("uncommitted_child")
 @pytest.mark.parametrize("client", ["pg", "active_record"])
 def test_ruby_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
     page(tmp_path, "ruby", "ruby", "page.rb", "main.rb")

@@ -5,6 +5,7 @@ Required Debian packages: ruby ruby-pg ruby-activerecord ruby-railties.
 
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from relay.database.schema.migrate import migrate
@@ -61,6 +62,22 @@ def test_guide_passes_in_strict_mode_which_rejects_mistakes(app: RailsApp) -> No
     app.replace("test/test_helper.rb", opening, opening + snippet("docs/produce/strict-mode.md", "rails"))
     app.write("test/models/strict_test.rb", STRICT_TESTS)
     assert "3 runs, 7 assertions, 0 failures, 0 errors" in app.shell(snippet(PAGE, "test"))
+
+
+def test_lock_does_not_wait_for_the_insert_of_a_child_row(app: RailsApp) -> None:
+    app.follow_guide()
+    app.shell("bin/rails runner 'Order.create!'")
+    with psycopg.connect(app.dsn) as child:
+        child.execute("SELECT FROM orders FOR KEY SHARE")  # the lock that a foreign key takes
+        app.shell("PGOPTIONS='-c lock_timeout=5s' bin/rails runner 'Order.first.pay!'")
+    assert app.column("SELECT topic FROM outbox.job") == ["order.paid"]
+
+
+def test_lock_refreshes_an_order_that_is_already_loaded(app: RailsApp) -> None:
+    app.follow_guide()
+    script = 'order = Order.create!(status: "paid"); Order.update_all(status: "refunded"); order.pay!'
+    app.shell(f"bin/rails runner 'Order.cache {{ {script} }}'")
+    assert app.column("SELECT status FROM orders") == ["paid"]
 
 
 def test_structure_sql_does_not_turn_on_strict_mode(app: RailsApp) -> None:

@@ -1,5 +1,7 @@
 """Fixtures for the example shop's database, whose user has the `outbox_producer` role and an `orders` table."""
 
+from collections.abc import Iterator
+
 import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
@@ -14,8 +16,8 @@ CREATE SCHEMA shop AUTHORIZATION shop_app;
 INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{order.*}'), ('search', '{order.*}');
 INSERT INTO outbox.destination (name, topics) VALUES ('mail', '{customer.*}');
 
--- Enforces the rule for ordered jobs: the transaction that inserts a job must have written or locked the entity's row.
--- A deleted row is no longer visible, so it cannot be checked.
+-- Checks at COMMIT that the transaction has written or locked the entity's row, without which its jobs have no defined
+-- order. A deleted row is no longer visible, so it cannot be checked.
 CREATE FUNCTION public.assert_locked() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF NEW.topic <> 'order.deleted' AND NOT EXISTS (
@@ -28,7 +30,8 @@ BEGIN
     END IF;
     RETURN NEW;
 END $$;
-CREATE TRIGGER aa_assert_locked BEFORE INSERT ON outbox.job FOR EACH ROW EXECUTE FUNCTION public.assert_locked();
+CREATE CONSTRAINT TRIGGER assert_locked AFTER INSERT ON outbox.job DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION public.assert_locked();
 
 -- Makes COMMIT fail after every statement has succeeded.
 CREATE FUNCTION public.refuse() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -46,7 +49,7 @@ EMPTY = b"""
 DROP FUNCTION IF EXISTS shop.announce_order CASCADE;
 TRUNCATE outbox.job, outbox.timer, shop.orders RESTART IDENTITY;
 INSERT INTO shop.orders VALUES (13, 'new'), (42, 'new');
-ALTER TABLE outbox.job ENABLE TRIGGER aa_assert_locked;
+ALTER TABLE outbox.job ENABLE TRIGGER assert_locked;
 SELECT outbox.set_strict_mode('error');
 DROP SEQUENCE IF EXISTS shop.last_id, shop.order_id;
 DROP TABLE IF EXISTS shop.enqueued_event;
@@ -73,3 +76,17 @@ def shop_owner(_shop: str) -> str:
 def shop(shop_owner: str) -> str:
     """The DSN of the user `shop_app`, in a database with two new orders and no jobs."""
     return make_conninfo(shop_owner, user="shop_app")
+
+
+@pytest.fixture
+def uncommitted_child(shop_owner: str) -> Iterator[None]:
+    """Holds the lock that a foreign key takes on order 42 when another transaction inserts a child row.
+
+    Two transactions that hold this lock deadlock if both wait for it, so any wait fails the test.
+    """
+    with psycopg.connect(shop_owner, autocommit=True) as connection:
+        connection.execute("ALTER ROLE shop_app SET lock_timeout = '5s'")
+        with connection.transaction():
+            connection.execute("SELECT FROM shop.orders WHERE id = 42 FOR KEY SHARE")
+            yield
+        connection.execute("ALTER ROLE shop_app RESET lock_timeout")

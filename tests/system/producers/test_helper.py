@@ -83,7 +83,7 @@ def assert_timers(owner: str, scheduled: list[Any], taken_back: list[Any]) -> No
 def unlocked(shop: str, shop_owner: str) -> str:
     """The DSN of `shop`, without strict mode and the check that the entity's row is locked."""
     with psycopg.connect(shop_owner, autocommit=True) as connection:
-        connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER aa_assert_locked")
+        connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER assert_locked")
         connection.execute("SELECT outbox.set_strict_mode('off')")
     return shop
 

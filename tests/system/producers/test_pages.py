@@ -107,6 +107,29 @@ def test_sqlalchemy_orm_example_inserts_jobs_in_the_applications_transaction(
     assert_created(shop_owner)
 
 
+@pytest.mark.usefixtures("uncommitted_child")
+def test_sqlalchemy_lock_does_not_wait_for_the_insert_of_a_child_row(
+    shop: str, shop_owner: str, orm: dict[str, Any]
+) -> None:
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
+    with Session(engine) as session, session.begin():
+        orm["pay"](session, 42, "19.99")
+    engine.dispose()
+    assert {job[1] for job in jobs(shop_owner)} == {"order.paid"}
+
+
+def test_sqlalchemy_lock_refreshes_an_order_that_the_session_has_already_loaded(shop: str, orm: dict[str, Any]) -> None:
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
+    with psycopg.connect(shop, autocommit=True) as other:
+        other.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
+        with Session(engine) as session, session.begin():
+            loaded = session.get_one(orm["Order"], 42)
+            other.execute("UPDATE orders SET status = 'refunded' WHERE id = 42")
+            orm["pay"](session, loaded.id, "19.99")
+        engine.dispose()
+        assert other.execute("SELECT status FROM orders WHERE id = 42").fetchall() == [("paid",)]
+
+
 @pytest.mark.parametrize("function", ["pay_core", "pay"])
 def test_sqlalchemy_writes_the_tenant(shop: str, shop_owner: str, orm: dict[str, Any], function: str) -> None:
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
@@ -184,8 +207,10 @@ def test_enqueue_once_example_creates_one_job_per_subscriber_when_run_twice(shop
     assert [job[0] for job in jobs(shop_owner)] == ["billing", "search"]
 
 
-def test_shop_fixture_rejects_an_insert_without_the_entitys_row_lock(shop: str) -> None:
-    done = psql(shop, "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'orders:42', '{}')")
+def test_shop_fixture_rejects_a_transaction_that_never_locks_the_entitys_row(shop: str) -> None:
+    other_row = "INSERT INTO orders VALUES (43, 'new')"
+    job = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'orders:42', '{}')"
+    done = psql(shop, f"BEGIN; {other_row}; {job}; COMMIT;")
     assert "orders:42 is not locked" in done.stderr
 
 

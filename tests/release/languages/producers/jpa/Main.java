@@ -1,7 +1,6 @@
 import java.util.Collections;
 import javax.persistence.EntityManager;
 import javax.persistence.EntityManagerFactory;
-import javax.persistence.LockModeType;
 import javax.persistence.Persistence;
 import javax.sql.DataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -12,12 +11,13 @@ import org.springframework.orm.jpa.vendor.EclipseLinkJpaDialect;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** Pays order 42 in a Spring transaction that JPA and JdbcTemplate share, and prints the number of paid orders. */
+/** Runs the scenario that the argument names, in Spring transactions that JPA and JdbcTemplate share. */
 final class Main {
     private static EntityManager entityManager;
     private static JdbcTemplate jdbcTemplate;
+    private static JpaTransactionManager transactions;
 
-    // The documented method goes here.
+    // The documented methods go here.
 
     public static void main(String[] arguments) {
         String url = "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/"
@@ -25,16 +25,39 @@ final class Main {
         DataSource source = new DriverManagerDataSource(url, System.getenv("PGUSER"), "");
         EntityManagerFactory factory = Persistence.createEntityManagerFactory(
             "shop", Collections.singletonMap("javax.persistence.nonJtaDataSource", source));
-        JpaTransactionManager transactions = new JpaTransactionManager(factory);
+        transactions = new JpaTransactionManager(factory);
         transactions.setDataSource(source);
         transactions.setJpaDialect(new EclipseLinkJpaDialect());
         entityManager = SharedEntityManagerCreator.createSharedEntityManager(factory);
         jdbcTemplate = new JdbcTemplate(source);
-        // The template does what the proxy for @Transactional would do, without an application context.
+        switch (arguments[0]) {
+            case "pay":
+                inTransaction(() -> new Main().pay(42));
+                break;
+            case "pay-after-refund":
+                payAfterRefund(new JdbcTemplate(new DriverManagerDataSource(url, System.getenv("PGUSER"), "")));
+                break;
+            default:
+                throw new IllegalArgumentException(arguments[0]);
+        }
+        System.out.println(jdbcTemplate.queryForObject("SELECT count(*) FROM orders WHERE status = 'paid'", Long.class));
+    }
+
+    /** Does what the proxy for @Transactional would do, without an application context. */
+    private static void inTransaction(Runnable work) {
         new TransactionTemplate(transactions).execute(status -> {
-            new Main().pay(42);
+            work.run();
             return null;
         });
-        System.out.println(jdbcTemplate.queryForObject("SELECT count(*) FROM orders WHERE status = 'paid'", Long.class));
+    }
+
+    /** Loads the paid order 42, lets another connection refund it, and pays it again. */
+    private static void payAfterRefund(JdbcTemplate other) {
+        other.update("UPDATE orders SET status = 'paid' WHERE id = 42");
+        inTransaction(() -> {
+            entityManager.find(Order.class, 42L);
+            other.update("UPDATE orders SET status = 'refunded' WHERE id = 42");
+            new Main().pay(42);
+        });
     }
 }
