@@ -1,12 +1,13 @@
 """The SQL recipes in docs/produce/moving.md, which migrate an existing outbox or job table to the relay.
 
-The recipes preserve ordering and keys, and create no duplicate jobs when they are run again.
+The recipes preserve ordering, and create no duplicate jobs when they are run again.
 """
 
 import hashlib
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import ANY
 
 import psycopg
 import pytest
@@ -72,7 +73,7 @@ def jobs(database: str) -> list[TupleRow]:
 
 def moved_own(*numbers: int) -> list[TupleRow]:
     """Returns the jobs expected for these rows of the custom outbox table."""
-    return [("order.paid", f"order-{n % 2}", f'{{"n": {n}}}', f"outbox_events-{n}") for n in numbers]
+    return [("order.paid", f"order-{n % 2}", f'{{"n": {n}}}', ANY) for n in numbers]
 
 
 def write_own(connection: Connection[TupleRow], *numbers: int) -> None:
@@ -92,6 +93,14 @@ def test_migration_moves_pending_rows_in_order_and_forwards_new_rows(old: Connec
     run(old, "own move")
     assert jobs(database) == moved_own(2, 3, 4, 5, 6)
     assert old.execute("SELECT count(*) FROM outbox_events WHERE published_at IS NULL").fetchone() == (0,)
+
+
+def test_forwarded_row_gets_a_new_key_if_a_restore_repeats_its_id(old: Connection[TupleRow], database: str) -> None:
+    run(old, "own table", "own move")
+    for _ in range(2):
+        old.execute("TRUNCATE outbox_events RESTART IDENTITY")
+        write_own(old, 1)
+    assert len({key for *_, key in jobs(database)}) == 2
 
 
 def test_rolled_back_migration_creates_no_jobs_and_can_be_rerun(old: Connection[TupleRow], database: str) -> None:
@@ -177,7 +186,7 @@ def test_job_queue_migration_moves_only_waiting_webhook_jobs_once(old: Connectio
             (queue, state, args),
         )
     run(old, "queue move", "queue move")
-    assert jobs(database) == [("webhook", None, '{"n": 1}', "queue_jobs-1")]
+    assert jobs(database) == [("webhook", None, '{"n": 1}', ANY)]
     with psycopg.connect(database) as connection:
         query = "SELECT destination, priority, run_at = '2099-01-01+00' FROM outbox.job"
         assert connection.execute(query).fetchall() == [("shop", 3, True)]
@@ -264,7 +273,7 @@ def test_upsert_resends_a_row_only_if_it_resets_published_at(
     old.execute("ALTER TABLE outbox_events ADD UNIQUE (aggregate_id)")
     for payload in "123":
         old.execute(OWN + f" ON CONFLICT (aggregate_id) DO {action}".encode(), ("order", payload))
-    assert jobs(database) == [("order.paid", "order", payload, "outbox_events-1") for payload in sent]
+    assert jobs(database) == [("order.paid", "order", payload, ANY) for payload in sent]
 
 
 def test_row_inserted_with_published_at_set_creates_no_job(old: Connection[TupleRow], database: str) -> None:
@@ -397,7 +406,7 @@ def test_migration_accepts_a_schema_qualified_table_name(old: Connection[TupleRo
     run(old, "own table")
     old.execute(snippet(PAGE, "own move").replace("outbox_events", "old.outbox_events").encode())
     write_own(old, 1)
-    assert [job[3] for job in jobs(database)] == ["old_outbox_events-1"]
+    assert jobs(database) == moved_own(1)
 
 
 def test_sqlalchemy_inserts_still_return_ids_with_the_forwarding_trigger(
@@ -624,6 +633,14 @@ def test_migrated_scheduled_and_retryable_queue_jobs_keep_their_run_at(
     with psycopg.connect(database) as connection:
         query = "SELECT priority, run_at = '2099-01-01 00:00+00' FROM outbox.job"
         assert connection.execute(query).fetchall() == [(1, True)] * 3
+
+
+def test_queue_job_gets_a_new_key_if_a_restore_repeats_its_id(old: Connection[TupleRow], database: str) -> None:
+    old.execute(f"{QUEUE}; ALTER TABLE queue_jobs DROP id, ADD id bigint")
+    for _ in range(2):
+        old.execute("INSERT INTO queue_jobs (id, state) VALUES (1, 'available')")
+        run(old, "queue move")
+    assert len({key for *_, key in jobs(database)}) == 2
 
 
 @pytest.mark.parametrize("args", ['{"body": 1}', '{"destination": "shop"}'])

@@ -230,7 +230,8 @@ async def test_bulk_import_priority_applies_only_to_the_imported_jobs(shop: Shop
 
 async def test_two_jobs_with_the_same_custom_idempotency_key_and_header_both_arrive(shop: Shop) -> None:
     await shop.produce(snippet(PRODUCE, "key") * 2)
-    assert [(each.key, each.headers["X-Shop"]) for each in await shop.delivered()] == [("refund-7", "berlin")] * 2
+    key = "refund-0b9f6c1e-5d0a-4c57-9a3e-7f2d8e41b6a9"
+    assert [(each.key, each.headers["X-Shop"]) for each in await shop.delivered()] == [(key, "berlin")] * 2
 
 
 async def test_captured_table_sends_update_and_delete_events(shop: Shop) -> None:

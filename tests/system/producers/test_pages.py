@@ -199,7 +199,7 @@ def test_enqueue_once_example_creates_one_job_per_subscriber_when_run_twice(shop
         connection.execute(table)
         returned = []
         for _ in range(2):
-            connection.execute("SELECT FROM orders WHERE id = 42 FOR UPDATE")
+            connection.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
             returned.append(len(connection.execute(enqueue).fetchall()))
             assert connection.execute(forget).rowcount == 0
             connection.commit()
