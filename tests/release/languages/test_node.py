@@ -116,7 +116,8 @@ def test_table_says_which_libraries_need_json_stringify(app: NodeApp) -> None:
 def test_prisma_example_inserts_a_job(shop: str, shop_owner: str, tmp_path: Path) -> None:
     app = NodeApp(tmp_path / "shop", shop).create()
     app.generate_prisma_client()
-    assert_paid(shop_owner, app.shell(f"node prisma-pay.js {TRACEPARENT}"), compact=True)
+    app.shell(f"node prisma-pay.js {TRACEPARENT}")
+    assert_paid(shop_owner, compact=True)
 
 
 @pytest.mark.parametrize(

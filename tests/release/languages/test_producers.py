@@ -47,8 +47,8 @@ def page(folder: Path, name: str, language: str, *files: str) -> None:
     shutil.copy(DRIVERS / driver, folder)
 
 
-def run_program(shop: str, folder: Path, *command: str, **environment: str) -> None:
-    """Runs a program with the database `shop`, and checks that it prints only 1, the id of its first job."""
+def run_program(shop: str, folder: Path, *command: str, **environment: str) -> str:
+    """Runs a program with the database `shop`, checks that it succeeds without warnings, and returns its output."""
     parts = {key: str(value) for key, value in conninfo_to_dict(shop).items()}
     done = subprocess.run(
         command,
@@ -67,8 +67,8 @@ def run_program(shop: str, folder: Path, *command: str, **environment: str) -> N
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
-    assert (done.stdout, done.stderr) == ("1\n", "")
+    assert (done.returncode, done.stderr) == (0, "")
+    return done.stdout
 
 
 @pytest.mark.parametrize("client", ["pg", "knex", "drizzle", "sequelize"])
@@ -89,7 +89,8 @@ def test_java_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path
 
 
 def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, tmp_path: Path) -> None:
-    run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, str(DRIVERS / "GeneratedKeys.java"))
+    program = str(DRIVERS / "GeneratedKeys.java")
+    assert run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, program) == "1\n"
 
 
 def run_jpa(shop: str, folder: Path, scenario: str) -> None:
@@ -153,4 +154,4 @@ def test_javascript_receiver_handles_each_key_once(new_database: str, tmp_path: 
     with psycopg.connect(new_database, autocommit=True) as connection:
         connection.execute(snippet("docs/receive/deduplication.md", "table").encode())
         connection.execute("CREATE TABLE account AS SELECT 0 AS balance")
-    run_program(new_database, tmp_path, "node", "receiver.mjs")
+    assert run_program(new_database, tmp_path, "node", "receiver.mjs") == "1\n"

@@ -24,11 +24,10 @@ def tenants(owner: str) -> list[str | None]:
         return [tenant for (tenant,) in connection.execute("SELECT tenant FROM outbox.job ORDER BY id")]
 
 
-def assert_paid(owner: str, job_id: object, *, compact: bool = False) -> None:
-    """Asserts that order 42 is paid and has one job per subscriber, starting at `job_id`, and order 13 has no job."""
+def assert_paid(owner: str, *, compact: bool = False) -> None:
+    """Asserts that order 42 is paid and has one job per subscriber, and order 13 has no job."""
     assert jobs(owner) == _paid(compact=compact)
     with psycopg.connect(owner) as connection:
-        assert connection.execute("SELECT min(id) FROM outbox.job").fetchall() == [(int(str(job_id)),)]
         orders = connection.execute("SELECT id, status FROM shop.orders ORDER BY id").fetchall()
     assert orders == [(13, "new"), (42, "paid")]
 

@@ -68,10 +68,10 @@ def database(dsn: str) -> dict[str, Any]:
 @pytest.mark.usefixtures("shop")
 def test_django_example_inserts_jobs_in_the_applications_transaction(shop_owner: str, page: dict[str, Any]) -> None:
     try:
-        job_id = page["pay"](42, "19.99", TRACEPARENT)
+        page["pay"](42, "19.99", TRACEPARENT)
         with pytest.raises(django.db.Error, match=COMMIT_ERROR):
             page["pay"](13, "19.99")
-        assert_paid(shop_owner, job_id)
+        assert_paid(shop_owner)
         page["create"](CREATED)
     finally:
         connections.close_all()

@@ -27,7 +27,7 @@ async def test_failed_commit_returns_500_only_with_a_function_scoped_dependency(
         paid = await client.post("/orders/42/pay?total=19.99")
         refused = await client.post("/orders/13/pay?total=19.99")
     page["engine"].dispose()
-    assert (paid.status_code, paid.json()) == (200, 1)
+    assert paid.status_code == 200
     assert refused.status_code == status
     assert {job[2] for job in jobs(shop_owner)} == {"orders:42"}
 

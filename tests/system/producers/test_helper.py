@@ -233,15 +233,14 @@ async def test_documented_python_examples_insert_jobs(shop: str, shop_owner: str
     page, orm = exec_page("python"), exec_page("sqlalchemy")
     orm["event"].remove(Session, "after_flush", orm["announce"])
     with psycopg.connect(shop, autocommit=True) as connection:
-        paid = page["pay"](connection, 42, "19.99")
-    created = await page["create"](async_connection, CREATED)
+        page["pay"](connection, 42, "19.99")
+    await page["create"](async_connection, CREATED)
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
         order = session.get_one(orm["Order"], 42)
         order.status = "shipped"
-        shipped = page["ship"](session, order)
+        page["ship"](session, order)
     engine.dispose()
-    assert [paid, *(row["id"] for row in created), shipped] == [1, 3, 5, 7, 9]
     assert [json.loads(job[3])["order_id"] for job in jobs(shop_owner)[::2]] == [42, *CREATED, 42]
 
 

@@ -38,7 +38,7 @@ def test_psql_example_inserts_jobs_in_the_applications_transaction(shop: str, sh
     assert done.returncode == 0, done.stderr
     refused = psql(shop, pay.replace("42", "13"))
     assert COMMIT_ERROR in refused.stderr
-    assert_paid(shop_owner, done.stdout.split()[2])
+    assert_paid(shop_owner)
     for each in create:
         done = psql(shop, each)
         assert done.returncode == 0, done.stderr
@@ -48,10 +48,10 @@ def test_psql_example_inserts_jobs_in_the_applications_transaction(shop: str, sh
 def test_psycopg_example_inserts_jobs_in_the_applications_transaction(shop: str, shop_owner: str) -> None:
     page = exec_page("psycopg")
     with psycopg.connect(shop, autocommit=True) as connection:
-        job_id = page["pay"](connection, 42, "19.99", TRACEPARENT)
+        page["pay"](connection, 42, "19.99", TRACEPARENT)
         with pytest.raises(psycopg.errors.RaiseException, match=COMMIT_ERROR):
             page["pay"](connection, 13, "19.99")
-        assert_paid(shop_owner, job_id)
+        assert_paid(shop_owner)
         page["create"](connection, CREATED)
     assert_created(shop_owner)
 
@@ -60,10 +60,10 @@ async def test_asyncpg_example_inserts_jobs_in_the_applications_transaction(shop
     page = exec_page("asyncpg")
     connection = await asyncpg.connect(driver_url(shop, "postgresql"))
     try:
-        job_id = await page["pay"](connection, 42, "19.99", TRACEPARENT)
+        await page["pay"](connection, 42, "19.99", TRACEPARENT)
         with pytest.raises(asyncpg.exceptions.RaiseError, match=COMMIT_ERROR):
             await page["pay"](connection, 13, "19.99")
-        assert_paid(shop_owner, job_id)
+        assert_paid(shop_owner)
         await page["create"](connection, CREATED)
     finally:
         await connection.close()
@@ -74,10 +74,10 @@ def test_sqlalchemy_core_example_inserts_jobs_in_the_applications_transaction(sh
     page = exec_page("sqlalchemy")
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with engine.begin() as connection:
-        job_id = page["pay_core"](connection, 42, "19.99", TRACEPARENT)
+        page["pay_core"](connection, 42, "19.99", TRACEPARENT)
     with pytest.raises(Exception, match=COMMIT_ERROR), engine.begin() as connection:
         page["pay_core"](connection, 13, "19.99")
-    assert_paid(shop_owner, job_id)
+    assert_paid(shop_owner)
     with engine.begin() as connection:
         page["create_core"](connection, CREATED)
     engine.dispose()
@@ -97,10 +97,10 @@ def test_sqlalchemy_orm_example_inserts_jobs_in_the_applications_transaction(
 ) -> None:
     engine = create_engine(driver_url(shop, "postgresql+psycopg"))
     with Session(engine) as session, session.begin():
-        job_id = orm["pay"](session, 42, "19.99", TRACEPARENT)
+        orm["pay"](session, 42, "19.99", TRACEPARENT)
     with pytest.raises(Exception, match=COMMIT_ERROR), Session(engine) as session, session.begin():
         orm["pay"](session, 13, "19.99")
-    assert_paid(shop_owner, job_id)
+    assert_paid(shop_owner)
     with Session(engine) as session, session.begin():
         orm["create"](session, CREATED)
     engine.dispose()
@@ -197,13 +197,13 @@ def test_enqueue_once_example_creates_one_job_per_subscriber_when_run_twice(shop
     table, enqueue, forget = (each.encode() for each in blocks("docs/produce/once.md", "sql"))
     with psycopg.connect(shop) as connection:
         connection.execute(table)
-        returned = []
+        inserted = []
         for _ in range(2):
             connection.execute("UPDATE orders SET status = 'paid' WHERE id = 42")
-            returned.append(len(connection.execute(enqueue).fetchall()))
+            inserted.append(connection.execute(enqueue).rowcount)
             assert connection.execute(forget).rowcount == 0
             connection.commit()
-    assert returned == [1, 0]
+    assert inserted == [1, 0]
     assert [job[0] for job in jobs(shop_owner)] == ["billing", "search"]
 
 

@@ -8,7 +8,7 @@ final class Main {
         String url = "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/"
             + System.getenv("PGDATABASE") + "?reWriteBatchedInserts=true";
         try (Connection connection = DriverManager.getConnection(url, System.getenv("PGUSER"), "")) {
-            System.out.println(Orders.pay(connection, 42, "19.99", System.getenv("TRACEPARENT")));
+            Orders.pay(connection, 42, "19.99", System.getenv("TRACEPARENT"));
             try {
                 Orders.pay(connection, 13, "19.99", null);
                 throw new IllegalStateException("order 13 was paid");

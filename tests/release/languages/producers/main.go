@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"os"
 	"strings"
@@ -18,12 +17,10 @@ func main() {
 		log.Fatal(err)
 	}
 	traceparent := os.Getenv("TRACEPARENT")
-	id, err := Pay(ctx, conn, 42, "19.99", &traceparent)
-	if err != nil {
+	if err = Pay(ctx, conn, 42, "19.99", &traceparent); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(id)
-	if _, err = Pay(ctx, conn, 13, "19.99", nil); err == nil || !strings.Contains(err.Error(), "refused at COMMIT") {
+	if err = Pay(ctx, conn, 13, "19.99", nil); err == nil || !strings.Contains(err.Error(), "refused at COMMIT") {
 		log.Fatal("order 13: ", err)
 	}
 	if err = Create(ctx, conn, []int64{1001, 1002, 1003}); err != nil {

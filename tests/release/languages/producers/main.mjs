@@ -35,13 +35,13 @@ async function refused(work) {
 if (page.currentTraceparent() !== undefined) throw new Error("a trace without a span");
 if (process.argv[2] === "pg") {
   const pool = new pg.Pool({ max: 1 });
-  console.log(await inSpan(() => page.pay(pool, 42, "19.99", page.currentTraceparent())));
+  await inSpan(() => page.pay(pool, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.pay(pool, 13, "19.99"));
   await page.create(pool, created);
   await pool.end();
 } else if (process.argv[2] === "drizzle") {
   const db = drizzle(new pg.Pool({ max: 1 }));
-  console.log(await inSpan(() => page.payWithDrizzle(db, 42, "19.99", page.currentTraceparent())));
+  await inSpan(() => page.payWithDrizzle(db, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithDrizzle(db, 13, "19.99"));
   await page.createWithDrizzle(db, created);
   await db.$client.end();
@@ -50,13 +50,13 @@ if (process.argv[2] === "pg") {
   const sequelize = new Sequelize(PGDATABASE, PGUSER, "", { dialect: "postgres", host, port, logging: false });
   console.warn = () => {}; // Sequelize warns about the COMMIT that this scenario deliberately fails.
   page.defineModels(sequelize);
-  console.log(await inSpan(() => page.payWithSequelize(sequelize, 42, "19.99", page.currentTraceparent())));
+  await inSpan(() => page.payWithSequelize(sequelize, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithSequelize(sequelize, 13, "19.99"));
   await page.createWithSequelize(sequelize, created);
   await sequelize.close();
 } else {
   const knex = Knex({ client: "pg", connection: {} });
-  console.log(await inSpan(() => page.payWithKnex(knex, 42, "19.99", page.currentTraceparent())));
+  await inSpan(() => page.payWithKnex(knex, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithKnex(knex, 13, "19.99"));
   await page.createWithKnex(knex, created);
   await knex.destroy();

@@ -7,7 +7,7 @@ $pdo = new PDO(
     sprintf('pgsql:host=%s;port=%s;dbname=%s', getenv('PGHOST'), getenv('PGPORT'), getenv('PGDATABASE')),
     getenv('PGUSER'),
 );
-echo pay($pdo, 42, '19.99', getenv('TRACEPARENT')), "\n";
+pay($pdo, 42, '19.99', getenv('TRACEPARENT'));
 try {
     pay($pdo, 13, '19.99');
     throw new LogicException('order 13 was paid');

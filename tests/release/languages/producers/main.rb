@@ -13,12 +13,12 @@ end
 
 if ARGV == ["pg"]
   connection = PG.connect
-  puts pay(connection, 42, "19.99", ENV.fetch("TRACEPARENT"))
+  pay(connection, 42, "19.99", ENV.fetch("TRACEPARENT"))
   refused { pay(connection, 13, "19.99") }
   create(connection, CREATED)
 else
   ActiveRecord::Base.establish_connection(adapter: "postgresql", min_messages: "error")
-  puts pay_with_active_record(42, "19.99", ENV.fetch("TRACEPARENT"))
+  pay_with_active_record(42, "19.99", ENV.fetch("TRACEPARENT"))
   refused { pay_with_active_record(13, "19.99") }
   create_with_active_record(CREATED)
 end

@@ -40,7 +40,6 @@ final class Main {
             default:
                 throw new IllegalArgumentException(arguments[0]);
         }
-        System.out.println(jdbcTemplate.queryForObject("SELECT count(*) FROM orders WHERE status = 'paid'", Long.class));
     }
 
     /** Does what the proxy for @Transactional would do, without an application context. */
