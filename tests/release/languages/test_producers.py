@@ -88,9 +88,11 @@ def test_java_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path
     assert_created(shop_owner)
 
 
-def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, tmp_path: Path) -> None:
+def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, shop_owner: str, tmp_path: Path) -> None:
     program = str(DRIVERS / "GeneratedKeys.java")
-    assert run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, program) == "1\n"
+    job_id = int(run_program(shop, tmp_path, "java", "-XX:TieredStopAtLevel=1", "-cp", JDBC, program))
+    with psycopg.connect(shop_owner) as connection:
+        assert connection.execute("SELECT min(id) FROM outbox.job").fetchall() == [(job_id,)]
 
 
 def run_jpa(shop: str, folder: Path, scenario: str) -> None:

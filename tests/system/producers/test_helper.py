@@ -59,12 +59,13 @@ def stored(owner: str) -> list[dict[str, Any]]:
 
 
 def assert_stored(owner: str, ids: list[int]) -> None:
-    """Checks that FULL and BINARY were inserted unchanged."""
+    """Checks that FULL and BINARY were inserted unchanged, with these ids."""
     full, binary = stored(owner)
     assert full == {name: getattr(FULL, name) for name in Job.__slots__}
     assert (binary["body"], binary["content_type"], binary["payload"]) == (BINARY.body, BINARY.content_type, None)
     assert (binary["priority"], binary["traceparent"]) == (1, None)
-    assert ids == [1, 2]
+    with psycopg.connect(owner) as connection:
+        assert connection.execute("SELECT array_agg(id ORDER BY id) FROM outbox.job").fetchall() == [(ids,)]
 
 
 def assert_timers(owner: str, scheduled: list[Any], taken_back: list[Any]) -> None:
@@ -75,8 +76,8 @@ def assert_timers(owner: str, scheduled: list[Any], taken_back: list[Any]) -> No
             connection.execute(
                 "SELECT outbox.fire_timers(ARRAY(SELECT ctid FROM outbox.timer WHERE name = %s))", [name]
             )
-        connection.execute("UPDATE outbox.job SET run_at = %s", [FULL.run_at])
-    assert_stored(owner, [1, 2])
+        fired = connection.execute("UPDATE outbox.job SET run_at = %s RETURNING id", [FULL.run_at]).fetchall()
+    assert_stored(owner, sorted(job_id for (job_id,) in fired))
 
 
 @pytest.fixture

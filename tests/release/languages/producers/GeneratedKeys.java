@@ -19,6 +19,7 @@ final class GeneratedKeys {
             ResultSet keys = named.getGeneratedKeys();
             keys.next();
             System.out.println(keys.getLong(1));
+            connection.commit();
             try {
                 connection.prepareStatement(sql, Statement.RETURN_GENERATED_KEYS).executeUpdate();
                 throw new IllegalStateException("RETURN_GENERATED_KEYS succeeded");
