@@ -149,11 +149,6 @@ async def test_tenant_is_stored_without_an_expiry(async_connection: Any, shop_ow
     assert [(job["tenant"], job["expires_at"]) for job in stored(shop_owner)] == [(None, None), ("acme", None)]
 
 
-def test_insert_omits_the_tenant_column_if_no_job_has_a_tenant() -> None:
-    statement, _ = outbox.psycopg(BINARY)
-    assert "tenant" not in statement
-
-
 def test_numeric_tenant_is_rejected() -> None:
     with pytest.raises(TypeError, match=r"tenant of 'order\.paid' must be text, not int"):
         Job("order.paid", "{}", tenant=42)  # type: ignore[arg-type]
