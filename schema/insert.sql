@@ -3,19 +3,20 @@
 -- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
 --
 -- This code runs in the application's transaction, so it is written to be cheap, and a routing error never fails the
--- INSERT. A single trigger performs six steps for each row:
+-- INSERT. A single trigger performs seven steps for each row:
 --
 --   1. Reject values in columns that only the relay may set.
 --   2. Fill in the defaults, and record the size of a large payload.
 --   3. Validate the input.
---   4. If the job has no destination, route it to its topic's subscribers and its tenant's endpoints.
---   5. Validate the row's state against the rules in job.sql.
---   6. Send a NOTIFY if a replica is idle.
+--   4. Queue the commit-time check of the entity's ordering; see ordering.sql.
+--   5. If the job has no destination, route it to its topic's subscribers and its tenant's endpoints.
+--   6. Validate the row's state against the rules in job.sql.
+--   7. Send a NOTIFY if a replica is idle.
 
 
 -- The insert trigger
 
--- Performs the six steps listed at the top of this file. The function is SECURITY DEFINER, because a producer may not
+-- Performs the seven steps listed at the top of this file. The function is SECURITY DEFINER, because a producer may not
 -- read outbox.destination or the id sequence, or set a job's status.
 --
 -- All steps are in one function, because each additional trigger or call adds CPU time to every INSERT. PL/pgSQL
@@ -28,9 +29,12 @@
 --
 --   size       the payload's size in bytes; null in the fast path unless the row is typical
 --   drawn      the last id that this session obtained from the sequence
+--   keeps_id   whether the row is a restored or copied job, or has an explicit id
+--   nested     whether another job was inserted while this row's values were computed
+--   queued     the entity key whose check is queued, '*' for all entities, or empty
 --   chosen     the first relay-only column that has a non-default value
 --   broken     the name of the first violated input rule
---   doubtful   whether the row needs the validation in step 5
+--   doubtful   whether the row needs the validation in step 6
 --   fault      the error message, if routing failed
 --
 -- Clients match on the constraint names in errors, so each rule is reported as a separate constraint. Despite its name,
@@ -43,6 +47,9 @@ AS $$
 DECLARE
     size integer;
     drawn bigint;
+    keeps_id boolean;
+    nested boolean;
+    queued text;
     chosen text;
     broken text;
     doubtful boolean;
@@ -109,20 +116,25 @@ BEGIN
             WHEN NEW.not_before IS NOT NULL THEN 'not_before'
             WHEN NEW.uncompressed_bytes IS NOT NULL THEN 'uncompressed_bytes'
         END;
-        IF chosen IS NULL THEN
-            -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
-            BEGIN
-                drawn := currval('outbox.job_id_seq');
-            EXCEPTION WHEN object_not_in_prerequisite_state THEN
-                NULL; -- This session has drawn none.
-            END;
-        END IF;
-        -- `drawn` is null if another column was chosen.
-        IF (NEW.id = drawn) IS NOT TRUE THEN
+        -- The default id is drawn just before the trigger fires, so it is the last one that this session has drawn.
+        BEGIN
+            drawn := currval('outbox.job_id_seq');
+        EXCEPTION WHEN object_not_in_prerequisite_state THEN
+            NULL; -- This session has drawn none.
+        END;
+        IF (chosen IS NULL AND NEW.id = drawn) IS NOT TRUE THEN
+            IF chosen IS NULL AND NEW.id < drawn THEN
+                -- A function among the row's values can insert a job of its own, after this row's id was drawn.
+                nested := EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now());
+            END IF;
+            -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
-                NULL; -- The owner has this privilege, so restores and backfills may set every column.
-            ELSIF NEW.id < drawn AND EXISTS (SELECT FROM outbox.job j WHERE j.id = drawn AND j.created_at = now()) THEN
-                -- A function among the row's values has inserted a job of its own, after this row's id was drawn.
+                keeps_id := (NEW.created_at = now() AND (NEW.id = drawn OR nested)) IS NOT TRUE;
+                IF nested THEN
+                    -- The check that is already queued starts above this id.
+                    PERFORM set_config('outbox.queued_entity', '', true);
+                END IF;
+            ELSIF nested THEN
                 NEW.id := nextval('outbox.job_id_seq');
             ELSE
                 chosen := coalesce(chosen, 'id');
@@ -182,7 +194,7 @@ BEGIN
             END;
             IF NEW.destination IS NOT NULL THEN
                 IF octet_length(NEW.destination) > 63 OR NEW.destination !~ '^[a-z0-9][a-z0-9_-]*$' THEN
-                    -- Only the owner names an endpoint: in a copy that step 4 makes, or in a row of an earlier time.
+                    -- Only the owner names an endpoint: in a copy that step 5 makes, or in a row of an earlier time.
                     IF NOT (starts_with(NEW.destination, 'ep.') AND NEW.tenant IS NOT NULL
                             AND (pg_trigger_depth() > 1 OR NEW.created_at <> now())
                             AND pg_has_role(current_setting('outbox.inserter'), current_user, 'USAGE')) THEN
@@ -252,7 +264,21 @@ BEGIN
                     OR (NEW.payload IS NULL) = (NEW.body IS NULL);
     END accept;
 
-    -- 4. Fan-out: the row becomes the first subscriber's job, so that RETURNING answers; the others get copies.
+    -- 4. Queue the check before the fan-out, whose copies have higher ids. A stricter isolation level cannot see other
+    -- transactions' new jobs, but there one of two concurrent writers of a row fails. Triggers do not fire in the replica
+    -- role.
+    queued := current_setting('outbox.queued_entity', true);
+    IF NEW.entity_key IS NOT NULL AND (keeps_id OR queued = '*' OR queued = NEW.entity_key) IS NOT TRUE THEN
+        IF queued <> '' THEN
+            queued := set_config('outbox.queued_entity', '*', true);
+        ELSIF starts_with(current_setting('transaction_isolation') COLLATE "C", 'read ')
+              AND current_setting('session_replication_role') <> 'replica' THEN
+            INSERT INTO outbox.order_check (first_id, entity_key)
+            VALUES (NEW.id, set_config('outbox.queued_entity', NEW.entity_key, true));
+        END IF;
+    END IF;
+
+    -- 5. Fan-out: the row becomes the first subscriber's job, so that RETURNING answers; the others get copies.
     -- A restored row without a destination is unrouted or discarded, and stays so.
     IF NEW.destination IS NULL AND NEW.status = 'pending' THEN
         -- Only the look-ups are guarded. A handler round the INSERT as well would use a transaction id for each row.
@@ -306,7 +332,7 @@ BEGIN
         END IF;
     END IF;
 
-    -- 5. The rules of job.sql. PostgreSQL itself refuses a NULL where a value is needed, and that error ranks first.
+    -- 6. The rules of job.sql. PostgreSQL itself refuses a NULL where a value is needed, and that error ranks first.
     IF doubtful THEN
         IF num_nulls(NEW.id, NEW.status, NEW.holds_lane, NEW.redrive, NEW.attempts, NEW.claims, NEW.created_at,
                      NEW.topic) = 0 THEN
@@ -318,7 +344,7 @@ BEGIN
         END IF;
     END IF;
 
-    -- 6. Wake idle replicas if the job is due before their next poll. If the notification names no destination, a
+    -- 7. Wake idle replicas if the job is due before their next poll. If the notification names no destination, a
     -- replica looks up when the next job becomes due.
     IF pg_sequence_last_value('outbox.idle') > 0 THEN
         idle := pg_sequence_last_value('outbox.idle');
@@ -573,10 +599,9 @@ CREATE SEQUENCE outbox.idle MINVALUE 0 START 0 CACHE 1;
 
 -- Per-entity ordering without a row lock
 
--- Inserts a job while holding an advisory lock on its entity key until the transaction ends. Ids are allocated at
--- INSERT time, so two transactions can commit in the opposite order of their ids. A producer normally prevents that by
--- first locking the entity's row in its own table, and calls this function if there is no such row. The function runs
--- with the caller's privileges.
+-- Inserts a job while holding an advisory lock on its entity key until the transaction ends. The check in ordering.sql
+-- orders transactions that write the same row, so a producer calls this function if the entity has no row. The function
+-- runs with the caller's privileges.
 CREATE FUNCTION outbox.enqueue_ordered(
     topic           text,
     entity_key      text,

@@ -33,6 +33,9 @@ GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 
+-- lastval() needs this privilege after a transaction's jobs were renumbered; see ordering.sql.
+GRANT SELECT ON SEQUENCE outbox.restored_lastval TO PUBLIC;
+
 -- Any role that runs pg_dump has to read this sequence, whose value is only a hash.
 GRANT SELECT ON SEQUENCE outbox.job_id_stamp TO PUBLIC;
 
@@ -108,8 +111,8 @@ GRANT SELECT                         ON outbox.snapshot        TO outbox_relay;
 GRANT SELECT                         ON outbox.truncation      TO outbox_relay;
 GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 
--- `relay check` reads the strict mode. Only pg_dump reads the second table.
-GRANT SELECT ON outbox.current_strict_mode, outbox.strict_commit TO outbox_relay;
+-- `relay check` reads the strict mode. Only pg_dump reads the other tables.
+GRANT SELECT ON outbox.current_strict_mode, outbox.strict_commit, outbox.order_check, outbox.renumbering TO outbox_relay;
 
 GRANT SELECT, UPDATE ON SEQUENCE outbox.idle TO outbox_relay;
 -- `relay check` and starting replicas read these sequences to verify that they are not behind their tables' ids.

@@ -73,37 +73,24 @@ AS $$
      WHERE nullif(current_setting('outbox.skip_strict_mode', true), '')::boolean IS NOT TRUE
 $$;
 
--- Returns `written` if this transaction has written to an application table, `locked` if it has only taken a row, table
--- or advisory lock, and otherwise `none`. Every table counts except the catalogs, this file's tables, and the tables
--- that inserting a job or timer writes to. A table without a visible row in pg_class counts too: it was just dropped,
--- or is newer than the snapshot.
---
--- Reading pg_locks is slow, so the result is cached in a setting. Rolling back to a savepoint undoes both the locks and
--- the setting.
-CREATE FUNCTION outbox.strict_activity(needed text) RETURNS text
-    LANGUAGE plpgsql
+-- Returns whether this transaction has written to an application table. Every table counts except the catalogs, this
+-- file's tables, and the tables that inserting a job or timer writes to. A table without a visible row in pg_class counts
+-- too: it was just dropped, or is newer than the snapshot.
+CREATE FUNCTION outbox.strict_has_written() RETURNS boolean
+    LANGUAGE sql
     SET search_path = pg_catalog, pg_temp
 AS $$
-BEGIN
-    IF current_setting('outbox.strict_activity', true) IN ('written', needed) THEN
-        RETURN current_setting('outbox.strict_activity');
-    END IF;
-    RETURN set_config('outbox.strict_activity', (
-        SELECT CASE WHEN bool_or(l.locktype = 'relation' AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock'))
-                        THEN 'written'
-                    WHEN count(*) > 0 THEN 'locked' ELSE 'none' END
+    SELECT EXISTS (
+        SELECT
           FROM pg_locks l
-         WHERE l.pid = pg_backend_pid()
-           AND (l.locktype = 'advisory'
-                OR l.locktype = 'relation' AND l.mode <> 'AccessShareLock'
-                   AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure', 'outbox.timer',
-                                                'outbox.current_strict_mode', 'outbox.strict_commit']::regclass[])
-                   AND NOT EXISTS (SELECT
-                                     FROM pg_class c
-                                    WHERE c.oid = l.relation
-                                      AND (c.relkind NOT IN ('r', 'p', 'f', 'm')
-                                           OR c.relnamespace = 'pg_catalog'::regnamespace)))), true);
-END
+         WHERE l.pid = pg_backend_pid() AND l.locktype = 'relation' AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
+           AND l.relation <> ALL (ARRAY['outbox.job', 'outbox.expiry', 'outbox.routing_failure', 'outbox.timer',
+                                        'outbox.order_check', 'outbox.renumbering', 'outbox.current_strict_mode',
+                                        'outbox.strict_commit']::regclass[])
+           AND NOT EXISTS (SELECT
+                             FROM pg_class c
+                            WHERE c.oid = l.relation
+                              AND (c.relkind NOT IN ('r', 'p', 'f', 'm') OR c.relnamespace = 'pg_catalog'::regnamespace)))
 $$;
 
 -- Raises the error or warning for a rule. The message contains the fix, because many clients do not show hints.
@@ -117,11 +104,6 @@ DECLARE
             'the transaction that inserted a "%s" job wrote to no application table. Insert the job in the same '
             'transaction as your change, using that transaction''s connection and not the pool. If the job is meant '
             'to be sent even if nothing changed, run SET LOCAL outbox.skip_strict_mode = on in its transaction.'
-        WHEN 'job_before_lock' THEN
-            'a "%s" job with an entity key was inserted before its transaction wrote or locked any application row, '
-            'so the entity''s events can be delivered out of order. First update the entity''s row or lock it with '
-            'SELECT ... FOR UPDATE, on the same connection and in the same transaction. With an ORM, flush first. If '
-            'the entity has no row, use outbox.enqueue_ordered.'
         WHEN 'payload_encoded_twice' THEN
             'the payload of a "%s" job is a JSON string that contains a JSON object or array. Your database library '
             'already encodes the value, so pass the object itself, or cast the parameter with ::text::json.'
@@ -187,20 +169,9 @@ BEGIN
         END IF;
     END LOOP;
 
-    SELECT i.topic, i.entity_key INTO job
-      FROM inserted i WHERE i.created_at >= now() ORDER BY i.entity_key IS NULL LIMIT 1;
-    IF NOT FOUND THEN
-        RETURN NULL;
-    END IF;
-    -- At stricter isolation levels, the later write is enough: one of two concurrent writers of a row fails.
-    IF job.entity_key IS NOT NULL AND current_setting('transaction_isolation') LIKE 'read %' THEN
-        IF outbox.strict_activity('locked') = 'none' THEN
-            PERFORM outbox.strict_report('job_before_lock', job.topic);
-        END IF;
-    END IF;
-    -- One check per transaction is enough. None is needed after a write, which cannot be rolled back without the job.
-    IF current_setting('outbox.strict_activity', true) IS DISTINCT FROM 'written'
-       AND current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
+    -- One check per transaction is enough.
+    SELECT i.topic INTO job FROM inserted i WHERE i.created_at >= now() LIMIT 1;
+    IF FOUND AND current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
         PERFORM set_config('outbox.strict_queued', 'on', true), outbox.strict_queue(job.topic);
     END IF;
     RETURN NULL;
@@ -220,7 +191,7 @@ AS $$
 BEGIN
     IF NEW.topic IS NULL THEN
         PERFORM set_config('outbox.strict_probe', 'fired', true);
-    ELSIF outbox.strict_level() IS NOT NULL AND outbox.strict_activity('written') <> 'written' THEN
+    ELSIF outbox.strict_level() IS NOT NULL AND NOT outbox.strict_has_written() THEN
         PERFORM set_config('outbox.strict_probe', '', true);
         PERFORM outbox.strict_queue(NULL);
         IF current_setting('outbox.strict_probe') = 'fired' THEN

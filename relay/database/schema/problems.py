@@ -72,6 +72,10 @@ _MESSAGES = {
         "foreign key {name} deletes undelivered jobs when the row that they reference is deleted: ALTER TABLE "
         "outbox.{table} DROP CONSTRAINT {name}"
     ),
+    "reference": (
+        "foreign key {name} of {table} prevents changes to job ids, so an entity's jobs may not be delivered in commit "
+        "order: store the job's idempotency key instead of its id, or recreate the key with ON UPDATE CASCADE"
+    ),
     "trigger": "trigger {name} of outbox.{table} does not fire: ALTER TABLE outbox.{table} ENABLE TRIGGER {name}",
     "mode": (
         "trigger {name} has lost its firing mode (for example, after `pg_restore --disable-triggers`), so jobs "
@@ -91,7 +95,15 @@ _MESSAGES = {
 }
 #: The kinds of problem that the `database_read_only` finding also reports.
 READ_ONLY_KINDS = frozenset({"read-only server", "read-only database"})
-_WARNINGS = READ_ONLY_KINDS | {"policies", "timers", "mode", "read-only role", "leftover", "toast leftover"}
+_WARNINGS = READ_ONLY_KINDS | {
+    "policies",
+    "timers",
+    "mode",
+    "reference",
+    "read-only role",
+    "leftover",
+    "toast leftover",
+}
 _REUSED_IDS = (
     "outbox.{table} would reuse id {next}, though ids up to {highest} were used: {effect}; run `relay advance-ids`"
 )
@@ -137,7 +149,7 @@ async def ownership_problems(database: Database) -> list[Problem]:
 async def _query_problems(source: Database | Transaction, statement: str) -> list[Problem]:
     return [
         Problem(
-            _advice(_MESSAGES[kind], table=table, name=printable_sql(name)),
+            _advice(_MESSAGES[kind], table=printable_sql(table), name=printable_sql(name)),
             is_fatal,
             is_error=kind not in _WARNINGS,
             kind=kind,

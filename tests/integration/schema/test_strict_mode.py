@@ -1,4 +1,4 @@
-"""Strict mode reports the three producer mistakes, and accepts every transaction that does not make them."""
+"""Strict mode reports the two producer mistakes, and accepts every transaction that does not make them."""
 
 import asyncio
 import re
@@ -46,16 +46,13 @@ CREATE VIEW public.counted_locks AS
 SELECT * FROM pg_locks
  WHERE (SELECT set_config('test.reads', concat(current_setting('test.reads', true), 'x'), true)) > '';
 DO $$ BEGIN
-    EXECUTE replace(pg_get_functiondef('outbox.strict_activity'::regproc), 'pg_locks', 'public.counted_locks');
+    EXECUTE replace(pg_get_functiondef('outbox.strict_has_written'::regproc), 'pg_locks', 'public.counted_locks');
 END $$
 """
 
 CORRECT = {
     "write first": [WRITE, KEYED],
-    "write last without an entity key": [JOB, JOB, WRITE],
-    "row lock, then write": [LOCK, KEYED, WRITE],
-    "table lock": ["LOCK orders IN SHARE ROW EXCLUSIVE MODE", KEYED, WRITE],
-    "advisory lock": ["SELECT pg_advisory_xact_lock(1)", KEYED, WRITE],
+    "write last": [JOB, KEYED, WRITE],
     "enqueue_ordered": [ORDERED, WRITE],
     "write in a CTE": [f"WITH changed AS ({WRITE}) {KEYED}"],
     "job in a CTE": [f"WITH job AS ({JOB}) {WRITE}"],
@@ -94,11 +91,6 @@ MISTAKES = {
     "first job rolled back": ("job_without_write", ["SAVEPOINT s", JOB, "ROLLBACK TO s", JOB]),
     "immediate constraints first": ("job_without_write", [IMMEDIATE, JOB]),
     "immediate constraints last": ("job_without_write", [JOB, IMMEDIATE, IMMEDIATE]),
-    "write last": ("job_before_lock", ["SELECT FROM orders", KEYED, WRITE]),
-    "after another job": ("job_before_lock", [JOB, KEYED, WRITE]),
-    "lock rolled back": ("job_before_lock", ["SAVEPOINT s", LOCK, KEYED, "ROLLBACK TO s", KEYED, WRITE]),
-    "timer instead of a lock": ("job_before_lock", ["SELECT outbox.unschedule('order.late', 'order-1')", KEYED, WRITE]),
-    "second row": ("job_before_lock", [KEYED.replace("VALUES", "VALUES ('order.seen', NULL, '{}'),"), WRITE]),
     "object": ("payload_encoded_twice", [WRITE, TWICE]),
     "array": ("payload_encoded_twice", [WRITE, TWICE.replace('{"id": 1}', "\n [1]")]),
 }
@@ -154,7 +146,7 @@ async def test_mistake_is_rejected_with_its_rule(
     assert await value(owner, "SELECT count(*) FROM outbox.job") == 0
 
 
-@pytest.mark.parametrize(("rule", "statements"), [MISTAKES[name] for name in ("alone", "write last", "object")])
+@pytest.mark.parametrize(("rule", "statements"), [MISTAKES[name] for name in ("alone", "object")])
 async def test_warn_mode_warns_once_and_commits(
     app: Connection, owner: Connection, rule: str, statements: list[str]
 ) -> None:
@@ -177,7 +169,7 @@ async def test_copy_is_checked_like_an_insert(app: Connection) -> None:
     async with app.transaction():
         await app.execute(WRITE.encode())
         await copy_jobs(app)
-    with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
         await copy_jobs(app)
 
 
@@ -213,16 +205,15 @@ async def test_setting_the_current_mode_does_not_wait_for_producers(app: Connect
 
 async def test_turning_the_mode_on_does_not_count_as_a_write(owner: Connection) -> None:
     await owner.execute(b"SELECT outbox.set_strict_mode('off')")
-    with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+    with pytest.raises(errors.CheckViolation, match="job_without_write"):
         await commit(owner, ["SELECT outbox.set_strict_mode('error')", KEYED])
 
 
-@pytest.mark.parametrize("first", [LOCK, WRITE])
-async def test_many_inserts_read_the_locks_once(owner: Connection, first: str) -> None:
+async def test_many_inserts_read_the_locks_once(owner: Connection) -> None:
     bulk = "INSERT INTO outbox.job (topic, entity_key, payload) SELECT 'a', n, '{}' FROM generate_series(1, 50) n"
     async with owner.transaction(force_rollback=True):
         await owner.execute(COUNT_LOCK_READS.encode())
-        await commit(owner, [first, bulk, bulk, KEYED])
+        await commit(owner, [bulk, bulk, KEYED, WRITE, IMMEDIATE])
         assert await value(owner, "SELECT current_setting('test.reads')") == "x"
 
 
@@ -266,7 +257,7 @@ async def test_schema_only_dump_leaves_the_mode_off_until_it_is_set_again(
         plan = await column(loaded, f"EXPLAIN ANALYZE {KEYED}")
         assert [line.partition(":")[0] for line in plan if line.startswith("Trigger")] == ["Trigger job_route"]
         await loaded.execute(b"SELECT outbox.set_strict_mode('error')")
-        with pytest.raises(errors.CheckViolation, match="job_before_lock"):
+        with pytest.raises(errors.CheckViolation, match="job_without_write"):
             await loaded.execute(KEYED.encode())
 
 

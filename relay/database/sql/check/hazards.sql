@@ -85,6 +85,12 @@ SELECT f.kind, f.on_table, f.name, false AS stops
          WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r)
            AND NOT EXISTS (SELECT FROM relay_table o WHERE o.name = 'one_login')
          UNION ALL
+        -- The same condition as in outbox.queue_renumbering. Partitions inherit their table's key.
+        SELECT 'reference', k.conrelid::regclass::text, quote_ident(k.conname)
+          FROM relay_table o
+          JOIN pg_constraint k ON k.confrelid = o.oid
+         WHERE o.name = 'job' AND k.confupdtype <> 'c' AND k.conparentid = 0
+         UNION ALL
         SELECT 'timers', o.name, ''
           FROM relay_table o
          WHERE o.name = 'job' AND o.relrowsecurity
@@ -106,7 +112,8 @@ SELECT f.kind, f.on_table, f.name, false AS stops
         SELECT 'trigger', o.name, t.tgname::text
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid
-         WHERE t.tgname IN ('job_route', 'job_is_valid', 'attempt_forget', 'job_forget_response')
+         WHERE t.tgname IN ('job_route', 'job_is_valid', 'attempt_forget', 'job_forget_response', 'order_check_start',
+                            'order_check_run', 'renumbering_run')
            AND t.tgenabled NOT IN ('O', 'A')
          UNION ALL
         SELECT CASE r.setrole WHEN 0 THEN 'read-only database' ELSE 'read-only role' END, '',

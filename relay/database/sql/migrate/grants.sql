@@ -44,7 +44,8 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.capture_dismiss TO outbox_producer;
     GRANT SELECT ON outbox.snapshot, outbox.truncation TO outbox_relay, outbox_reader;
     GRANT SELECT ON outbox.current_strict_mode TO outbox_relay, outbox_reader;
-    GRANT SELECT ON outbox.strict_commit TO outbox_reader, outbox_relay;
+    GRANT SELECT ON outbox.strict_commit, outbox.order_check, outbox.renumbering TO outbox_reader, outbox_relay;
+    GRANT SELECT ON SEQUENCE outbox.restored_lastval TO PUBLIC;
     GRANT SELECT, INSERT, UPDATE ON outbox.incident_state TO outbox_relay;
     GRANT SELECT ON outbox.incident_state TO outbox_reader;
     GRANT SELECT, INSERT, UPDATE ON outbox.backlog, outbox.last_delivery, outbox.last_success TO outbox_relay;

@@ -1,0 +1,228 @@
+-- The commit-time check that puts an entity's jobs in commit order. docs/design/lanes.md explains why it is correct.
+--
+-- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+--
+-- A lane is delivered in id order, but ids are allocated at INSERT time. A job is overtaken if another transaction
+-- commits a job with a higher id in the same lane first. At commit, a transaction that was overtaken gives its own jobs
+-- in that lane new ids. It writes only its own rows, so it never waits for another producer, or makes one wait.
+
+
+-- Running the check at commit
+
+-- outbox.route queues the check by inserting a row here for a transaction's first ordered job. It also stores that job's
+-- entity key in the setting outbox.queued_entity, and replaces it with '*' if a job of another entity follows. A
+-- deferred trigger on outbox.job itself would block TRUNCATE and ALTER TABLE while it is pending.
+--
+-- No row outlives its transaction, so the table needs no WAL, and no publication includes it.
+CREATE UNLOGGED TABLE outbox.order_check (
+    first_id   bigint NOT NULL,
+    entity_key text   NOT NULL
+) WITH (
+    -- Truncating the empty pages would take a lock that blocks producers.
+    vacuum_truncate = false
+);
+
+COMMENT ON TABLE outbox.order_check IS 'Always empty. Its deferred triggers check at commit whether a job was overtaken.';
+
+-- Deletes the row, which queues a second event for the check. At commit, that event runs after the application's own
+-- deferred triggers, which may still write rows.
+CREATE FUNCTION outbox.start_order_check() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    -- The plan is cached, and can be made while the table has no pages.
+    SET enable_seqscan = off
+AS $$
+BEGIN
+    -- A transaction can become read-only after it has written, and must still be able to commit.
+    IF current_setting('transaction_read_only') = 'off' THEN
+        DELETE FROM outbox.order_check c WHERE c.ctid = NEW.ctid;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER order_check_start AFTER INSERT ON outbox.order_check
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.start_order_check();
+
+-- SET CONSTRAINTS ALL IMMEDIATE fires both triggers too early. This one then runs nested in the first, which shows that
+-- the transaction is not committing, and queues the check again.
+CREATE FUNCTION outbox.run_order_check() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    is_overtaken boolean;
+    cleared text;
+BEGIN
+    IF pg_trigger_depth() > 1 THEN
+        SET CONSTRAINTS outbox.order_check_start, outbox.order_check_run DEFERRED;
+        INSERT INTO outbox.order_check (first_id, entity_key) VALUES (OLD.first_id, OLD.entity_key);
+        RETURN NULL;
+    END IF;
+    -- Assignments are cheaper than PERFORM, which would run a query.
+    IF pg_sequence_last_value('outbox.job_id_seq') > OLD.first_id THEN
+        is_overtaken := outbox.queue_renumbering(OLD.first_id, CASE current_setting('outbox.queued_entity', true)
+                                                               WHEN OLD.entity_key THEN OLD.entity_key ELSE '*' END);
+    END IF;
+    -- A job that a later trigger inserts needs a check of its own.
+    cleared := set_config('outbox.queued_entity', '', true);
+    RETURN NULL;
+END
+$$;
+
+CREATE CONSTRAINT TRIGGER order_check_run AFTER DELETE ON outbox.order_check
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.run_order_check();
+
+-- Queues new ids for this transaction's jobs in the lanes in which it was overtaken, and returns whether there are any.
+-- The entity key '*' stands for all entities.
+--
+-- The function reads job_pkey from `first_id` on, because no other index contains both waiting and delivered jobs.
+-- The first scan is a cheap filter that rules out most transactions.
+--
+-- An unrouted job can later join any lane of its entity, so an entity that has one counts as a single lane.
+CREATE FUNCTION outbox.queue_renumbering(first_id bigint, entity_key text) RETURNS boolean
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    -- Planning for every commit would cost more than the scan. A generic plan expects to read a third of the table,
+    -- which would trigger JIT compilation.
+    SET plan_cache_mode = force_generic_plan
+    SET jit = off
+AS $$
+#variable_conflict use_variable
+DECLARE
+    ids bigint[];
+BEGIN
+    PERFORM FROM outbox.job j
+      WHERE j.id > first_id AND entity_key IN (j.entity_key, '*') AND j.xmin <> pg_current_xact_id()::xid
+      LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+
+    WITH newer AS (
+        -- Restored and copied jobs are older than the transaction. Another transaction can have the same start time, so
+        -- `xmin` decides: it is this transaction's id, or a later id that is in progress, which is a savepoint's.
+        SELECT j.id, j.entity_key COLLATE "C" AS entity, j.destination COLLATE "C" AS destination,
+               CASE WHEN j.created_at <> now() OR j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
+                    WHEN j.xmin = own.id::xid THEN true
+                    ELSE pg_xact_status((own.id::text::bigint + age(own.id::xid) - age(j.xmin))::text::xid8)
+                         = 'in progress' END AS is_own
+          FROM outbox.job j, pg_current_xact_id() AS own (id)
+         WHERE j.id >= first_id AND entity_key IN (j.entity_key, '*') AND j.entity_key IS NOT NULL
+           AND (j.destination IS NOT NULL OR j.status = 'unrouted')
+    ),
+    in_lanes AS (
+        SELECT n.id, n.is_own, n.entity,
+               CASE WHEN bool_and(n.destination IS NOT NULL) OVER (PARTITION BY n.entity) THEN n.destination END AS lane
+          FROM newer n
+    )
+    SELECT array_agg(o.id ORDER BY o.id) INTO ids
+      FROM (SELECT unnest(array_agg(l.id) FILTER (WHERE l.is_own)) AS id
+              FROM in_lanes l
+             GROUP BY l.entity, l.lane
+            HAVING min(l.id) FILTER (WHERE l.is_own) < max(l.id) FILTER (WHERE NOT l.is_own)) o;
+    IF ids IS NULL THEN
+        RETURN false;
+    END IF;
+
+    -- A new id would violate such a key, possibly in a deferred check that cannot be caught, or clear the reference.
+    IF EXISTS (SELECT
+                 FROM pg_constraint k
+                WHERE k.confrelid = 'outbox.job'::regclass AND k.confupdtype <> 'c') THEN
+        RAISE 'a foreign key without ON UPDATE CASCADE references outbox.job';
+    END IF;
+    SET CONSTRAINTS outbox.renumbering_read_lastval, outbox.renumbering_run DEFERRED;
+    INSERT INTO outbox.renumbering (ids) VALUES (ids);
+    RETURN true;
+EXCEPTION WHEN OTHERS OR assert_failure THEN
+    RAISE WARNING 'outbox: jobs keep their ids, so they may not be delivered in commit order: %', SQLERRM;
+    RETURN false;
+END
+$$;
+
+
+-- Renumbering
+
+-- Renumbering is a deferred step of its own, because allocating ids changes the session's lastval(). Only a trigger
+-- that runs as the application's role is sure to be allowed to read that value beforehand. PostgreSQL 18 runs a deferred
+-- trigger as the role that queued it, so there the owner needs SELECT on the application's sequence.
+CREATE UNLOGGED TABLE outbox.renumbering (
+    ids bigint[] NOT NULL
+) WITH (
+    vacuum_truncate = false,
+    toast.vacuum_truncate = false
+);
+
+COMMENT ON TABLE outbox.renumbering IS 'Always empty. Its deferred triggers give overtaken jobs new ids.';
+
+-- After renumbering, lastval() refers to this sequence, which everyone may therefore read. It stores nothing.
+CREATE SEQUENCE outbox.restored_lastval MINVALUE -9223372036854775808 CYCLE;
+
+-- Saves lastval() in a setting. The caller may lack USAGE on the schema, so the function names none of its objects.
+CREATE FUNCTION outbox.read_lastval() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET exit_on_error = off
+AS $$
+BEGIN
+    PERFORM set_config('outbox.lastval', lastval()::text, true);
+    RETURN NULL;
+EXCEPTION WHEN object_not_in_prerequisite_state OR insufficient_privilege THEN
+    PERFORM set_config('outbox.lastval', '', true);
+    RETURN NULL;
+END
+$$;
+
+-- Gives the jobs new ids in their original order, and updates the rows that refer to them. If that fails, for example
+-- in a user's trigger, all jobs keep their ids. A job that an earlier call has renumbered is not found, and is skipped.
+CREATE FUNCTION outbox.renumber_jobs() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+AS $$
+DECLARE
+    saved bigint := nullif(current_setting('outbox.lastval', true), '');
+    old_id bigint;
+    job record;
+BEGIN
+    DELETE FROM outbox.renumbering r WHERE r.ctid = NEW.ctid;
+    BEGIN
+        FOREACH old_id IN ARRAY NEW.ids LOOP
+            UPDATE outbox.job j SET id = DEFAULT WHERE j.id = old_id RETURNING j.id, j.status, j.expires_at INTO job;
+            IF job.status = 'unrouted' THEN
+                UPDATE outbox.routing_failure f SET job_id = job.id WHERE f.job_id = old_id;
+            END IF;
+            -- The reminder for the old id is harmless, and is deleted when it is due.
+            IF job.expires_at IS NOT NULL THEN
+                INSERT INTO outbox.expiry (check_at, job_id) VALUES (least(job.expires_at, now() + interval '1 h'), job.id)
+                    ON CONFLICT DO NOTHING;
+            END IF;
+        END LOOP;
+    EXCEPTION WHEN OTHERS OR assert_failure THEN
+        RAISE WARNING 'outbox: jobs keep their ids, so they may not be delivered in commit order: %', SQLERRM;
+    END;
+    -- lastval() returns this session's value of the sequence that it used last. The final call hides the value from
+    -- other sessions, and leaves this session's value unchanged.
+    IF saved IS NOT NULL THEN
+        PERFORM nextval('outbox.restored_lastval');
+        PERFORM setval('outbox.restored_lastval', saved);
+        PERFORM setval('outbox.restored_lastval', 0, false);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Triggers fire in name order.
+CREATE CONSTRAINT TRIGGER renumbering_read_lastval AFTER INSERT ON outbox.renumbering
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.read_lastval();
+
+CREATE CONSTRAINT TRIGGER renumbering_run AFTER INSERT ON outbox.renumbering
+    INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION outbox.renumber_jobs();
