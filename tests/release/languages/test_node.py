@@ -131,5 +131,5 @@ def test_strict_mode_rejects_a_drizzle_transaction_that_uses_db_instead_of_tx(ap
     app.replace("orders.js", old, new)
     app.shell("node drizzle-pay.js")  # Nothing else reports the mistake.
     execute(app.dsn, "SELECT outbox.set_strict_mode('error')")
-    assert "(job_before_lock)" in app.shell("node drizzle-pay.js", succeeds=False)
+    assert "(job_without_write)" in app.shell("node drizzle-pay.js", succeeds=False)
     assert len(jobs(app.dsn)) == 1

@@ -17,9 +17,13 @@ from psycopg.conninfo import conninfo_to_dict
 from relay.local.postgres import find_binaries
 from tests.release.languages.go import GO_CACHE
 from tests.release.languages.node_app import producer_examples
+from tests.support.doc_examples.contention import ORDERS, WRITERS, assert_events_follow_commits
 from tests.support.doc_examples.producers import TRACEPARENT, assert_created, jobs
+from tests.support.installation import Installation
 from tests.support.markdown import blocks, snippet
 from tests.support.npm import modules
+from tests.support.queries import Connection
+from tests.support.receiver import Receiver
 
 pytestmark = pytest.mark.usefixtures("strict_mode")
 
@@ -95,15 +99,26 @@ def test_java_generated_keys_need_the_name_of_the_id_column(shop: str, shop_owne
         assert connection.execute("SELECT min(id) FROM outbox.job").fetchall() == [(job_id,)]
 
 
-def run_jpa(shop: str, folder: Path, scenario: str) -> None:
+def run_jpa(shop: str, folder: Path, *scenario: str) -> None:
     """Runs a scenario of producers/jpa/Main.java with the documented JPA methods."""
     shutil.copytree(DRIVERS / "jpa", folder, dirs_exist_ok=True)
     main = folder / "Main.java"
-    methods = snippet("docs/produce/java.md", "jpa")
+    methods = "".join(snippet("docs/produce/java.md", name) for name in ("jpa", "jpa lock"))
     main.write_text(main.read_text().replace("// The documented methods go here.", methods))
     compiler = ["javac", "-proc:none", "--release", "8", "-Xlint:-options", "-cp", JPA]
     subprocess.run([*compiler, "Main.java", "Order.java"], cwd=folder, check=True)
-    run_program(shop, folder, "java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JPA}", "Main", scenario)
+    run_program(shop, folder, "java", "-XX:TieredStopAtLevel=1", "-cp", f".:{JPA}", "Main", *scenario)
+
+
+async def test_jpa_events_follow_commit_order_without_a_lock_or_flush(
+    installation: Installation, database: str, connection: Connection, receiver: Receiver, tmp_path: Path
+) -> None:
+    await assert_events_follow_commits(
+        installation,
+        connection,
+        receiver,
+        lambda: run_jpa(database, tmp_path / "jpa", "contend", str(WRITERS), str(ORDERS)),
+    )
 
 
 @pytest.mark.usefixtures("uncommitted_child")

@@ -4,12 +4,19 @@ import json
 import re
 from collections.abc import Iterator
 
+import psycopg
 import pytest
 
 from tests.support.doc_examples.shop import Shop, shop
 from tests.support.markdown import snippet
 
 pytestmark = pytest.mark.timeout(300)
+
+ORDER = b"""
+INSERT INTO auth_user VALUES (1, '', NULL, false, 'ann', '', '', '', false, true, now());
+INSERT INTO shop_customer (id, name, admin_id) VALUES (1, 'Acme', 1);
+INSERT INTO shop_order (id, customer_id, status) VALUES (1, 1, 'new');
+"""
 
 
 @pytest.fixture(scope="module")
@@ -36,3 +43,14 @@ def test_django_dumpdata_omits_the_job_model(project: Shop) -> None:
     for file in ("default.json", "all.json"):
         dumped = {row["model"] for row in json.loads((project.folder / file).read_text())}
         assert dumped == {"auth.permission", "contenttypes.contenttype"}
+
+
+@pytest.mark.long
+def test_lock_does_not_wait_for_the_insert_of_a_child_row(project: Shop) -> None:
+    project.run("PGUSER=shop_owner python manage.py migrate")
+    with psycopg.connect(host="127.0.0.1", port=project.ports[5432], dbname="shop", user="shop_owner") as child:
+        child.execute(ORDER)
+        child.commit()
+        child.execute("SELECT FROM shop_order FOR KEY SHARE")  # the lock that a foreign key takes
+        project.run("PGOPTIONS='-c lock_timeout=5s' python manage.py shell -c 'from shop.orders import pay; pay(1)'")
+        assert child.execute("SELECT status FROM shop_order").fetchall() == [("paid",)]

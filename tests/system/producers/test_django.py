@@ -78,13 +78,6 @@ def test_django_example_inserts_jobs_in_the_applications_transaction(shop_owner:
     assert_created(shop_owner)
 
 
-@pytest.mark.usefixtures("uncommitted_child")
-def test_lock_does_not_wait_for_the_insert_of_a_child_row(shop_owner: str, page: dict[str, Any]) -> None:
-    with contextlib.closing(connections["default"]):
-        page["pay"](42, "19.99")
-    assert {job[1] for job in jobs(shop_owner)} == {"order.paid"}
-
-
 @pytest.mark.usefixtures("shop")
 def test_model_finds_inserted_jobs(page: dict[str, Any]) -> None:
     with contextlib.closing(connections["default"]):

@@ -1,6 +1,8 @@
 """The documented producer examples for Python and psql, which need only the development packages."""
 
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import asyncpg
@@ -13,6 +15,7 @@ from sqlalchemy.orm import Session
 
 from relay.database.schema.migrate import migrate
 from relay.local.postgres import find_binaries
+from tests.support.doc_examples.contention import ORDERS, WRITERS, assert_events_follow_commits
 from tests.support.doc_examples.producers import (
     COMMIT_ERROR,
     CREATED,
@@ -22,7 +25,10 @@ from tests.support.doc_examples.producers import (
     jobs,
     tenants,
 )
+from tests.support.installation import Installation
 from tests.support.markdown import blocks, snippet
+from tests.support.queries import Connection
+from tests.support.receiver import Receiver
 from tests.system.producers.drivers import driver_url, exec_page
 
 
@@ -105,6 +111,34 @@ def test_sqlalchemy_orm_example_inserts_jobs_in_the_applications_transaction(
         orm["create"](session, CREATED)
     engine.dispose()
     assert_created(shop_owner)
+
+
+async def test_sqlalchemy_events_follow_commit_order_without_a_lock_or_flush(
+    installation: Installation, database: str, connection: Connection, receiver: Receiver, orm: dict[str, Any]
+) -> None:
+    engine = create_engine(driver_url(database, "postgresql+psycopg"))
+    together = threading.Barrier(WRITERS, timeout=60)
+
+    def write(status: int) -> None:
+        for order in range(1, ORDERS + 1):
+            together.wait()
+            with Session(engine) as session, session.begin():
+                orm["set_status"](session, order, str(status))
+
+    def write_concurrently() -> None:
+        with ThreadPoolExecutor(WRITERS) as writers:
+            list(writers.map(write, range(WRITERS)))
+        engine.dispose()
+
+    await assert_events_follow_commits(installation, connection, receiver, write_concurrently)
+
+
+def test_sqlalchemy_sends_no_event_for_an_unchanged_status(shop: str, shop_owner: str, orm: dict[str, Any]) -> None:
+    engine = create_engine(driver_url(shop, "postgresql+psycopg"))
+    with Session(engine) as session, session.begin():
+        orm["set_status"](session, 42, "new")
+    engine.dispose()
+    assert jobs(shop_owner) == []
 
 
 @pytest.mark.usefixtures("uncommitted_child")

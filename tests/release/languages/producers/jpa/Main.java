@@ -1,4 +1,10 @@
+import java.util.ArrayList;
 import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
 import javax.persistence.EntityManager;
 import javax.persistence.EntityManagerFactory;
 import javax.persistence.Persistence;
@@ -19,7 +25,7 @@ final class Main {
 
     // The documented methods go here.
 
-    public static void main(String[] arguments) {
+    public static void main(String[] arguments) throws Exception {
         String url = "jdbc:postgresql://" + System.getenv("PGHOST") + ":" + System.getenv("PGPORT") + "/"
             + System.getenv("PGDATABASE");
         DataSource source = new DriverManagerDataSource(url, System.getenv("PGUSER"), "");
@@ -37,6 +43,9 @@ final class Main {
             case "pay-after-refund":
                 payAfterRefund(new JdbcTemplate(new DriverManagerDataSource(url, System.getenv("PGUSER"), "")));
                 break;
+            case "contend":
+                contend(Integer.parseInt(arguments[1]), Integer.parseInt(arguments[2]));
+                break;
             default:
                 throw new IllegalArgumentException(arguments[0]);
         }
@@ -48,6 +57,26 @@ final class Main {
             work.run();
             return null;
         });
+    }
+
+    /** Lets all writers change one order concurrently, and then continues with the next order. */
+    private static void contend(int writers, int orders) throws Exception {
+        ExecutorService threads = Executors.newFixedThreadPool(writers);
+        try {
+            for (long order = 1; order <= orders; order++) {
+                List<Callable<Object>> changes = new ArrayList<>();
+                for (int writer = 0; writer < writers; writer++) {
+                    long orderId = order;
+                    String status = String.valueOf(writer);
+                    changes.add(Executors.callable(() -> inTransaction(() -> new Main().setStatus(orderId, status))));
+                }
+                for (Future<Object> change : threads.invokeAll(changes)) {
+                    change.get();
+                }
+            }
+        } finally {
+            threads.shutdown();
+        }
     }
 
     /** Loads the paid order 42, lets another connection refund it, and pays it again. */

@@ -9,6 +9,10 @@ public class Order {
     private long id;
     private String status;
 
+    public String getStatus() {
+        return status;
+    }
+
     public void setStatus(String status) {
         this.status = status;
     }
