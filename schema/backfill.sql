@@ -67,7 +67,8 @@ COMMENT ON COLUMN outbox.backfill.lacking IS
 
 -- Reserves a range of job ids that is large enough to copy every job, and returns its first and last id. The range
 -- starts a million above the sequence's current value, so that ids allocated by producers between the read and setval
--- fall below it.
+-- fall below it. If ids have just advanced to the clock (ids.sql), the range passes the clock, which catches up after
+-- 11 s plus a second per million jobs. Until then, a failover that loses the reservation could reuse ids.
 --
 -- The number of jobs is estimated without a scan, as the smaller of two upper bounds: the span of existing ids, and the
 -- size of the primary key index at 20 bytes per entry. The second is needed because restarts and restores leave

@@ -14,7 +14,7 @@
 --   promotion, point-in-time recovery, disk snapshot      the start time
 --   restore of a dump, also in place after a TRUNCATE     the file
 --   CREATE DATABASE ... TEMPLATE                          the database
---   logical replication                                   the trigger job_loaded_id clears the stamp
+--   logical replication                                   the trigger job_follow_id clears the stamp
 --
 -- A restart cannot be distinguished from the restore of a disk snapshot, so it also advances the sequence. The stamp
 -- starts out unset, because an upgraded database may be a restored one. Only the installation of a new outbox sets the
@@ -27,31 +27,156 @@
 -- after job_id_seq, so that a data-only restore overwrites the stamp last.
 CREATE SEQUENCE outbox.job_id_stamp MINVALUE -9223372036854775808 START 0;
 
-COMMENT ON SEQUENCE outbox.job_id_stamp IS 'The value of outbox.current_id_stamp() when job ids were last known to be safe.';
+COMMENT ON SEQUENCE outbox.job_id_stamp IS 'The value of outbox.current_id_stamp() when job ids were last advanced.';
 
--- Has no SET clause, so that PostgreSQL inlines it. Its names are resolved when it is created.
+-- These two functions have no SET clause, so that PostgreSQL inlines them. The names in a RETURN body are resolved when
+-- the function is created, so the caller's search_path has no effect.
 CREATE FUNCTION outbox.current_id_stamp() RETURNS bigint
     LANGUAGE sql STABLE
     RETURN pg_catalog.hashtextextended(
         pg_catalog.pg_relation_filepath('outbox.job'),
-        (pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) * 1000000)::bigint);
+        (pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) * 1000000::float8)::bigint);
 
 COMMENT ON FUNCTION outbox.current_id_stamp IS 'Identifies this copy of outbox.job and this start of the server.';
 
+CREATE FUNCTION outbox.has_fresh_ids() RETURNS boolean
+    LANGUAGE sql
+    RETURN (pg_catalog.pg_sequence_last_value('outbox.job_id_stamp') = outbox.current_id_stamp()) IS TRUE;
 
--- Advancing the sequences
+COMMENT ON FUNCTION outbox.has_fresh_ids IS 'False if the next INSERT will advance the job id sequence.';
 
--- Advances the job id sequence to the clock, and returns its new value as `to_id`. Ids above the clock value are also
--- skipped, provided that they appear in the database or that `past` is the highest of them. `ahead` is true if such ids
--- exist, in which case the clock is not a reliable upper bound.
+
+-- Advancing job ids automatically
+
+-- Advances the job id sequence to the clock if the stamp is out of date.
 --
 -- setval has no compare-and-set form, and locking the sequence would block producers. A sequence therefore always
--- advances by at least a million, so that ids allocated between the read and setval fall within that margin.
+-- advances by at least a million, so that ids allocated between the read and setval fall within that margin. If ids are
+-- already ahead of the clock, the margin is also the only protection against reusing lost ids.
+--
+-- Concurrent callers wait for the first caller, but not for its transaction: the lock is an uncommitted row, which is
+-- rolled back immediately. An advisory lock could be held by any role. The lock timeout replaces the application's,
+-- which may be too short or unlimited. The function reads no history tables, which VACUUM FULL may have locked.
+CREATE FUNCTION outbox.ensure_fresh_ids() RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+    SET lock_timeout = '5s'
+AS $$
+BEGIN
+    INSERT INTO outbox.mutex (kind, name) VALUES ('ids', '');
+    IF NOT outbox.has_fresh_ids() THEN
+        PERFORM setval('outbox.job_id_seq',
+                       greatest((extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
+                                greatest(s.last_value, (SELECT max(j.id) FROM outbox.job j)) + 1000000))
+           FROM outbox.job_id_seq s;
+        PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp());
+    END IF;
+    RAISE SQLSTATE 'OB000';
+EXCEPTION WHEN SQLSTATE 'OB000' THEN
+    NULL; -- setval is not rolled back.
+END
+$$;
+
+COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the job id sequence if this database may have lost jobs.';
+
+-- A failure is only a warning, because losing the application's transaction is worse than reusing an id. The stamp then
+-- stays out of date, so the next INSERT tries again.
+--
+-- Setting search_path would make this function about 40% more expensive. Its body must therefore contain no
+-- operator, no type name and no unqualified function name, which a producer could replace with its own.
+CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+AS $$
+BEGIN
+    IF outbox.has_fresh_ids() THEN
+        RETURN NULL;
+    END IF;
+    BEGIN
+        PERFORM outbox.ensure_fresh_ids();
+    EXCEPTION WHEN OTHERS THEN
+        RAISE WARNING 'outbox: could not advance job ids after a restart, restore or failover: %', SQLERRM
+            USING HINT = 'The next INSERT tries again. If this warning repeats, run `relay check --schema`.';
+    END;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.check_id_stamp IS 'Advances job ids at the first INSERT after a restart, restore or failover.';
+
+-- A statement trigger fires before the first id is drawn. A WHEN clause would cost several times as much as the call,
+-- because PostgreSQL parses it for every statement.
+CREATE TRIGGER job_check_id_stamp BEFORE INSERT ON outbox.job
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox.check_id_stamp();
+
+ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_check_id_stamp;
+
+
+-- Logical replication
+
+-- Logical replication copies rows but not sequences. This function keeps the sequence that the trigger names above the
+-- replicated ids, whatever the subscriber's clock says.
+--
+-- The publisher may also have delivered jobs that never arrive here. A replicated job therefore clears the stamp, so
+-- that the first INSERT after the switchover advances the sequence to the clock, even if the subscriber is a new outbox
+-- or has inserted jobs before. The stamp is kept while the sequence is within its margin of the clock. Otherwise,
+-- alternating local and replicated jobs would push ids ahead of the clock by a second each.
+CREATE FUNCTION outbox.follow_loaded_id() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    margin CONSTANT bigint := 1000000;
+    sequence_name CONSTANT regclass := TG_ARGV[0];
+    last_id bigint := coalesce(pg_sequence_last_value(sequence_name), 0);
+BEGIN
+    IF NEW.id > last_id THEN
+        last_id := setval(sequence_name, NEW.id + margin);
+    END IF;
+    IF TG_TABLE_NAME = 'job' AND pg_sequence_last_value('outbox.job_id_stamp') <> 0 THEN
+        IF NEW.created_at <> now() AND last_id + margin < extract(epoch FROM clock_timestamp()) * 1000000 THEN
+            PERFORM setval('outbox.job_id_stamp', 0);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox.follow_loaded_id IS 'Keeps a sequence above the ids of rows from another database.';
+
+CREATE TRIGGER job_follow_id AFTER INSERT ON outbox.job
+    FOR EACH ROW
+    EXECUTE FUNCTION outbox.follow_loaded_id('outbox.job_id_seq');
+
+CREATE TRIGGER operation_follow_id AFTER INSERT ON outbox.operation
+    FOR EACH ROW
+    EXECUTE FUNCTION outbox.follow_loaded_id('outbox.operation_id_seq');
+
+CREATE TRIGGER replay_follow_id AFTER INSERT ON outbox.replay
+    FOR EACH ROW
+    EXECUTE FUNCTION outbox.follow_loaded_id('outbox.replay_id_seq');
+
+ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_follow_id;
+ALTER TABLE outbox.operation ENABLE REPLICA TRIGGER operation_follow_id;
+ALTER TABLE outbox.replay ENABLE REPLICA TRIGGER replay_follow_id;
+
+
+-- Advancing ids manually
+
+-- Implements `relay advance-ids`, for ids that were used in another outbox. Advances the job id sequence to the clock,
+-- and returns its old and new values as `from_id` and `to_id`. If the new value is slightly ahead of the clock, the
+-- function sleeps until the clock catches up.
+--
+-- Ids above the clock value are also skipped, provided that they appear in the database or that `past` is the highest
+-- of them. `ahead` is true if such ids exist, in which case the clock is not a reliable upper bound.
 --
 -- Operation and replay ids are never used outside this database, so their sequences advance only if they are behind
 -- their tables.
-CREATE FUNCTION outbox.advance_sequences(past bigint, OUT to_id bigint, OUT ahead boolean)
+CREATE FUNCTION outbox.advance_ids(past bigint, OUT from_id bigint, OUT to_id bigint, OUT ahead boolean)
     LANGUAGE plpgsql
+    SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -59,6 +184,13 @@ DECLARE
     highest bigint;
     clock_id bigint;
 BEGIN
+    IF past > 2 ^ 52 THEN
+        RAISE EXCEPTION 'the id % is above 2^52, which leaves too few ids below 2^53', past
+            USING ERRCODE = 'numeric_value_out_of_range';
+    END IF;
+    -- The lock of outbox.reserve_ids.
+    PERFORM pg_advisory_xact_lock(7236828794);
+
     PERFORM setval('outbox.operation_id_seq', o.highest + margin)
        FROM (SELECT max(k.id) AS highest FROM outbox.operation k) o, outbox.operation_id_seq s
       WHERE s.last_value + s.is_called::integer <= o.highest;
@@ -71,59 +203,16 @@ BEGIN
                         (SELECT max(a.job_id) FROM outbox.attempt a),
                         (SELECT max(o.job_id) FROM outbox.operation o),
                         (SELECT max(b.last_id) FROM outbox.backfill b));
+    from_id := (SELECT s.last_value FROM outbox.job_id_seq s);
+    ahead := greatest(highest, from_id) > extract(epoch FROM clock_timestamp()) * 1000000;
+    -- Otherwise, the first INSERT after a restart could concurrently set the sequence to a lower value.
+    PERFORM outbox.ensure_fresh_ids();
     highest := greatest(highest, (SELECT s.last_value FROM outbox.job_id_seq s));
     clock_id := extract(epoch FROM clock_timestamp()) * 1000000;
-    ahead := highest > clock_id;
     to_id := setval('outbox.job_id_seq', greatest(clock_id, highest + margin));
-END
-$$;
-
-COMMENT ON FUNCTION outbox.advance_sequences IS 'Moves the sequences past the ids in the database, and job ids to the clock.';
-
--- Advances the sequences once if the stamp is out of date. Concurrent callers wait until that is done, but not for the
--- first caller's transaction: the lock is an uncommitted row, which is rolled back immediately. Any role could hold an
--- advisory lock. The lock timeout replaces the application's, which may be too short or unlimited.
-CREATE FUNCTION outbox.ensure_fresh_ids() RETURNS void
-    LANGUAGE plpgsql
-    SET search_path = pg_catalog, pg_temp
-    SET lock_timeout = '5s'
-AS $$
-BEGIN
-    INSERT INTO outbox.mutex (kind, name) VALUES ('ids', '');
-    IF pg_sequence_last_value('outbox.job_id_stamp') IS DISTINCT FROM outbox.current_id_stamp() THEN
-        PERFORM outbox.advance_sequences(NULL);
-        PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp());
-    END IF;
-    RAISE SQLSTATE 'OB000';
-EXCEPTION WHEN SQLSTATE 'OB000' THEN
-    NULL; -- setval is not rolled back.
-END
-$$;
-
-COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the sequences if this database may have lost jobs.';
-
--- Implements `relay advance-ids`, for ids that were used in another outbox. Returns the job id sequence's old and new
--- values as `from_id` and `to_id`. If the new value is slightly ahead of the clock, the function sleeps until the clock
--- catches up.
-CREATE FUNCTION outbox.advance_ids(past bigint, OUT from_id bigint, OUT to_id bigint, OUT ahead boolean)
-    LANGUAGE plpgsql
-    SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF past > 2 ^ 52 THEN
-        RAISE EXCEPTION 'the id % is above 2^52, which leaves too few ids below 2^53', past
-            USING ERRCODE = 'numeric_value_out_of_range';
-    END IF;
-    -- The lock of outbox.reserve_ids.
-    PERFORM pg_advisory_xact_lock(7236828794);
-    from_id := (SELECT s.last_value FROM outbox.job_id_seq s);
-    -- Otherwise, a concurrent INSERT could set the sequence to a lower value afterward.
-    PERFORM outbox.ensure_fresh_ids();
-    SELECT a.to_id, a.ahead INTO to_id, ahead FROM outbox.advance_sequences(past) a;
     IF NOT ahead THEN
-        -- Right after another call the margin passes the clock, by a second at most. The next call relies on the clock.
-        PERFORM pg_sleep(to_id / 1000000.0 - extract(epoch FROM clock_timestamp()));
+        -- Right after another call the margin passes the clock, which the next restore or failover relies on.
+        PERFORM pg_sleep((to_id - clock_id) / 1000000.0);
     END IF;
 END
 $$;
@@ -131,61 +220,3 @@ $$;
 COMMENT ON FUNCTION outbox.advance_ids IS
     'Moves the sequences past every id that can have been used, also by transactions that a restore or a failover has '
     'lost.';
-
-
--- Triggers
-
--- A failure is only a warning, because losing the application's transaction is worse than reusing an id. The stamp then
--- stays out of date, so the next INSERT tries again.
-CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
-    LANGUAGE plpgsql
-    SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF pg_sequence_last_value('outbox.job_id_stamp') = outbox.current_id_stamp() THEN
-        RETURN NULL;
-    END IF;
-    PERFORM outbox.ensure_fresh_ids();
-    RETURN NULL;
-EXCEPTION WHEN OTHERS THEN
-    RAISE WARNING 'outbox: could not advance job ids after a restart, restore or failover: %', SQLERRM
-        USING HINT = 'The next INSERT tries again. If this warning repeats, run `relay check --schema`.';
-    RETURN NULL;
-END
-$$;
-
-COMMENT ON FUNCTION outbox.check_id_stamp IS 'Advances job ids before the first INSERT after a restart, restore or failover.';
-
--- A statement trigger fires before the first id is drawn. A WHEN clause would cost several times as much as the call,
--- because PostgreSQL parses it for every statement.
-CREATE TRIGGER job_check_id_stamp BEFORE INSERT ON outbox.job
-    FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox.check_id_stamp();
-
-ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_check_id_stamp;
-
--- Logical replication copies jobs but not sequences, and fires no statement triggers when it applies a change. A job
--- with an id that this database has not drawn clears the stamp, so that the first INSERT after the switchover advances
--- the sequence, even if the subscriber is a new outbox or has inserted jobs before.
-CREATE FUNCTION outbox.clear_id_stamp() RETURNS trigger
-    LANGUAGE plpgsql
-    SECURITY DEFINER
-    SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF pg_sequence_last_value('outbox.job_id_stamp') <> 0
-       AND NEW.id > coalesce(pg_sequence_last_value('outbox.job_id_seq'), 0) THEN
-        PERFORM setval('outbox.job_id_stamp', 0);
-    END IF;
-    RETURN NULL;
-END
-$$;
-
-COMMENT ON FUNCTION outbox.clear_id_stamp IS 'Records that a loaded job has an id from another database.';
-
-CREATE TRIGGER job_loaded_id AFTER INSERT ON outbox.job
-    FOR EACH ROW
-    EXECUTE FUNCTION outbox.clear_id_stamp();
-
-ALTER TABLE outbox.job ENABLE REPLICA TRIGGER job_loaded_id;

@@ -36,8 +36,10 @@ GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
 -- lastval() needs this privilege after a transaction's jobs were renumbered; see ordering.sql.
 GRANT SELECT ON SEQUENCE outbox.restored_lastval TO PUBLIC;
 
--- Any role that runs pg_dump has to read this sequence, whose value is only a hash.
-GRANT SELECT ON SEQUENCE outbox.job_id_stamp TO PUBLIC;
+-- Any role that runs pg_dump has to read the id stamp, which is only a hash. The insert trigger calls the two functions
+-- outside its error handler, so they must work even if a restore has left them with another owner.
+GRANT SELECT ON SEQUENCE outbox.job_id_stamp TO PUBLIC, outbox_relay;
+GRANT EXECUTE ON FUNCTION outbox.current_id_stamp, outbox.has_fresh_ids TO PUBLIC, outbox_relay;
 
 
 -- outbox_producer: applications

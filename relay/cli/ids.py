@@ -1,17 +1,16 @@
-"""`relay advance-ids`: prevents the reuse of job ids after a restore or failover."""
+"""`relay advance-ids`: keeps job ids increasing when jobs move to another outbox."""
 
 import click
 
 from relay.cli import output
 from relay.cli.multidb.targets import select_database
 from relay.cli.options import json_option, why_option
-from relay.cli.printing import print_notice
 from relay.cli.runner import async_command, current_actor, open_database
 from relay.operator.restore import advance_ids as ids
 
 _IDS_AHEAD_OF_CLOCK = (
-    "relay: job ids are ahead of the database's clock, so lost transactions may have used even higher ones: run the "
-    "command again with --past and the highest Relay-Sequence that any receiver has seen"
+    "relay: job ids are ahead of the database's clock, so even higher ones may have been used: run the command "
+    "again with --past and the highest Relay-Sequence that any receiver has seen"
 )
 
 
@@ -26,11 +25,11 @@ _IDS_AHEAD_OF_CLOCK = (
 @json_option
 @async_command
 async def advance_ids(context: click.Context, *, past: int | None, why: str | None, as_json: bool) -> int:
-    """Advance the job id sequence after a restore or failover, so that ids are not reused.
+    """Advance the job id sequence past the ids that another outbox has used.
 
-    Run this command before your application resumes inserting jobs. A restored database can reuse the ids of lost
-    transactions, which causes receivers that compare the Relay-Sequence header to drop new events. The command reports
-    any new jobs that already have lower ids than older jobs.
+    Run this command when you move a tenant or an application to another outbox, before jobs are inserted there.
+    Otherwise, receivers that compare the Relay-Sequence header drop the new events. The command also repairs a sequence
+    that `relay check` reports as behind its table. After a restore or failover, ids advance automatically.
 
     New ids start at the database's current Unix time in microseconds, so they have 16 digits and are below 2^53. The
     command is safe to repeat: it never lowers a sequence, modifies jobs or blocks inserts. If existing ids are already
@@ -38,14 +37,12 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     used.
 
     \b
-    Example: relay advance-ids --why "restored the backup of last night"
+    Example: relay advance-ids --why "moved to a new database"
     """
     async with open_database(await select_database(context), wake=True) as database:
         advanced = await ids.advance_ids(database, past=past, actor=current_actor(), why=why)
     message = f"new job ids start above {advanced.to_id}; the sequence was at {advanced.from_id}"
     click.echo(output.as_json(advanced) if as_json else message)
-    if advanced.overtaking:
-        print_notice(advanced.overtaking.message)
     if not advanced.complete:
         click.echo(_IDS_AHEAD_OF_CLOCK, err=True)
     return 0 if advanced.complete else 5

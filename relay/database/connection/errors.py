@@ -180,8 +180,6 @@ def to_relay_error(error: Exception) -> RelayError:  # noqa: PLR0911 - one retur
             )
         case _ if _is_audit_id_used(error):
             return RelayError(_AUDIT_ID_USED)
-        case errors.SequenceGeneratorLimitExceeded():
-            return RelayError(error.diag.message_primary or text)
         case psycopg.DataError():
             return RelayError(f"the database rejected a value or returned an invalid one: {text}")
         case _ if isinstance(error, UNAVAILABLE_ERRORS):

@@ -76,9 +76,13 @@ _MESSAGES = {
         "foreign key {name} of {table} prevents changes to job ids, so an entity's jobs may not be delivered in commit "
         "order: store the job's idempotency key instead of its id, or recreate the key with ON UPDATE CASCADE"
     ),
+    "narrow id": (
+        "a column that references outbox.{table} is too small for job ids, which have 16 digits after a restart of "
+        "PostgreSQL: ALTER TABLE {name} TYPE bigint"
+    ),
     "trigger": "trigger {name} of outbox.{table} does not fire: ALTER TABLE outbox.{table} ENABLE TRIGGER {name}",
     "mode": (
-        "trigger {name} has lost its firing mode (for example, after `pg_restore --disable-triggers`), so jobs "
+        "trigger {name} has lost its firing mode (for example, after `pg_restore --disable-triggers`), so rows "
         "loaded with session_replication_role = replica are not checked: run `relay migrate`"
     ),
     "erasure trigger": (

@@ -15,7 +15,7 @@ from relay.database.schema.upgrade import record_statement, table_lock_statement
 from relay.database.statements import SQL
 from relay.errors import SchemaError
 
-_TRIGGER_MODE_REPAIRS = {"job_route_loaded": "replica_trigger", "job_clear_error_responses": "erasure_trigger"}
+_TABLES_WITH_TRIGGER_MODES = frozenset({"job", "operation", "replay"})
 
 
 async def find_unrecorded_migrations(
@@ -94,8 +94,8 @@ async def restore_trigger_mode(worker: MigrationConnection, report: Callable[[st
         if not state.lost_trigger_modes:
             return
         check_user_privileges(state)
-        repairs = [SQL[_TRIGGER_MODE_REPAIRS[name]] for name in state.lost_trigger_modes]
-        await connection.execute(b";\n".join([*table_lock_statements({"job"}, set()), *repairs]))
+        locks = table_lock_statements(_TABLES_WITH_TRIGGER_MODES, set())
+        await connection.execute(b";\n".join([*locks, SQL["trigger_modes"]]))
     for name in state.lost_trigger_modes:
         report(f"restored the mode of the trigger {name}")
 

@@ -28,7 +28,6 @@ from relay.operator.check.strict_mode import check_strict_mode
 from relay.operator.check_result import CheckResult
 from relay.operator.compression import check_compression
 from relay.operator.findings.outbox_rules import read_only_finding, tables_unusable_finding
-from relay.operator.restore.overtaking_jobs import find_overtaking_jobs
 from relay.text.counts import pluralize
 from relay.text.database_advice import STANDBY_ADVICE
 from relay.text.escaping import printable_sql
@@ -121,7 +120,7 @@ async def _check_with_pool(
         yield _check_clock(await clock.measure_offset_s(database))
         async with database.transaction() as transaction:
             data_problems = await sequence_problems(transaction)
-        data_problems += [*await invalid_job_problems(database), *await _overtaking_problems(database)]
+        data_problems += await invalid_job_problems(database)
         for problem in data_problems:
             yield _problem_result(problem)
         if not schema_problems and not data_problems:
@@ -135,11 +134,6 @@ async def _check_with_pool(
             *await check_deployment(database, settings, destinations),
         ):
             yield result
-
-
-async def _overtaking_problems(database: Database) -> list[Problem]:
-    overtaking = await find_overtaking_jobs(database)
-    return [Problem(overtaking.message, is_fatal=False, is_error=False)] if overtaking else []
 
 
 async def _check_publications(database: Database) -> list[CheckResult]:

@@ -1,4 +1,4 @@
-"""`relay advance-ids`: advances the id sequences past any id that was used before a restore or failover."""
+"""`relay advance-ids`: advances the id sequences past the ids that another outbox has used."""
 
 from dataclasses import dataclass
 
@@ -6,7 +6,6 @@ from relay.database import clock
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.errors import RelayError
-from relay.operator.restore.overtaking_jobs import OvertakingJobs, find_overtaking_jobs
 
 #: The highest value allowed for `past`. It is half of JavaScript's safe integer range, which leaves room for new ids.
 MAX_PAST_ID = 2**52
@@ -17,14 +16,12 @@ class AdvanceResult:
     """The result of advancing the job id sequence from `from_id`. New jobs get ids above `to_id`.
 
     The target id is derived from the clock. `complete` is false if the existing ids were already above that target and
-    no `past` id was given, because lost transactions may then have used even higher ids. `overtaking` describes any
-    jobs that were inserted before the sequence was advanced.
+    no `past` id was given, because another outbox may then have used even higher ids.
     """
 
     from_id: int
     to_id: int
     complete: bool
-    overtaking: OvertakingJobs | None
 
 
 async def advance_ids(database: Database, *, past: int | None, actor: str, why: str | None) -> AdvanceResult:
@@ -45,6 +42,4 @@ async def advance_ids(database: Database, *, past: int | None, actor: str, why: 
         await transaction.fetch(
             "operation", {"actor": actor, "verb": "advance-ids", "job_id": None, "destination": None, "detail": detail}
         )
-    return AdvanceResult(
-        from_id, to_id, complete=not ahead or past is not None, overtaking=await find_overtaking_jobs(database)
-    )
+    return AdvanceResult(from_id, to_id, complete=not ahead or past is not None)

@@ -364,7 +364,7 @@ class DatabaseRunner:
             return
         previous = self._duplicates.identities.by_name[self.name]
         if await self._verify_identity(identity) and database_oid(identity) != database_oid(previous):
-            advice = with_copy_warning("run `relay advance-ids` if it was restored from a backup")
+            advice = with_copy_warning("follow docs/operate/backup.md if it was restored from a backup")
             event(logging.WARNING, "database_replaced", advice=advice)
             self._fail(None)
 

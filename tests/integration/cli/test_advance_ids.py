@@ -1,4 +1,4 @@
-"""`relay advance-ids`, which prevents ids from being reused after a restore or failover."""
+"""`relay advance-ids`, which moves job ids past those that another outbox has used."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ CLOCK_ID = "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint"
 
 
 async def restore(connection, last_id):
-    """Simulates restoring a backup that was taken just after job `last_id` was inserted."""
+    """Rewinds the outbox to just after job `last_id` was inserted, in a way that the id stamp does not detect."""
     await connection.execute("TRUNCATE outbox.backfill, outbox.operation RESTART IDENTITY")
     await connection.execute("DELETE FROM outbox.job WHERE id > %s", (last_id,))
     await set_sequence(connection, last_id)
@@ -98,10 +98,9 @@ async def test_backfill_sizes_its_id_reservation_by_the_number_of_jobs(connectio
     assert 10_000 <= reserved - 10_000_000 < 20_000
 
 
-async def test_reserving_ids_right_after_advance_ids_fails_and_says_how_long_to_wait(connection: Connection):
-    # Send both statements in one round trip, because the reservation is only rejected for 11 s.
-    with pytest.raises(psycopg.DataError, match=r"advanced a moment ago.* begin the backfill in \d+ s"):
-        await connection.execute("SELECT outbox.advance_ids(NULL); SELECT outbox.reserve_ids()")
+async def test_backfill_can_reserve_ids_right_after_advance_ids(relay: Relay, connection: Connection, insert: Insert):
+    advanced = (await relay("advance-ids", "--json")).json
+    assert advanced["to_id"] < await reserve(connection) < await insert()
 
 
 async def test_concurrent_advance_ids_runs_keep_ids_increasing_while_producers_insert(
@@ -179,34 +178,3 @@ async def test_advance_ids_also_advances_the_operation_and_replay_sequences(rela
     await connection.execute(replay, ("search",))
     newest = (await relay("operations", "--json")).lines[0]
     assert (newest["verb"], newest["detail"]["why"]) == ("advance-ids", "restored")
-
-
-async def test_jobs_inserted_before_advance_ids_are_reported_as_out_of_order_until_canceled(
-    relay: Relay, connection: Connection, insert: Insert
-):
-    await set_sequence(connection, 100)
-    older = [await insert(entity_key="order-1") for _ in range(2)]
-    await set_sequence(connection, 1)
-    overtaking = [await insert(entity_key="order-1") for _ in range(2)]
-    await insert()
-    advice = f"`relay job cancel ID` for {overtaking[0]}, {overtaking[1]},"
-    assert advice in (await relay("check")).out
-    advanced = await relay("advance-ids", "--json")
-    assert (advanced.code, advanced.json["overtaking"]) == (0, {"jobs": 2, "ids": overtaking})
-    assert advice in advanced.err
-    assert advice in (await relay("advance-ids")).err
-    assert advice in (await relay("check")).out
-    assert [(await relay("job", "cancel", str(each))).code for each in overtaking] == [0, 0]
-    assert "job cancel ID" not in (await relay("check")).out
-    assert await insert(entity_key="order-1") > max(older)
-
-
-async def test_no_job_is_reported_as_out_of_order_if_advance_ids_runs_before_inserts(
-    relay: Relay, connection: Connection, insert: Insert
-):
-    await insert(entity_key="order-1")
-    await insert(entity_key="order-1")
-    await connection.execute("ALTER SEQUENCE outbox.job_id_seq RESTART")
-    assert (await relay("advance-ids", "--json")).json["overtaking"] is None
-    await insert(entity_key="order-1")
-    assert (await relay("advance-ids", "--json")).json["overtaking"] is None

@@ -305,7 +305,6 @@ CASES = {
     "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
     "newest_keys": given("newest_keys", {"limit": 64, "destinations": ["shop"]}),
     # The large table's id sequence is behind its highest id, so the statement reads the 1,000 highest jobs.
-    "overtaking_jobs": given("overtaking_jobs", {}, extra=200),
     "newest_jobs": given("newest_jobs", {"jobs": 64}),
     "validate_jobs": given("validate_jobs", {"first": 1, "last": 64}),
     "heartbeat": given(

@@ -31,11 +31,11 @@ UNEXPLAINED |= {
     "forwarder_grants",
     "one_login",
     "create_roles",
-    "replica_trigger",
+    "trigger_modes",
     "stamp_new_outbox",
     "script_check_roles",
 }
-UNEXPLAINED |= {"script_check_version", "timer_grants", "revoke_timers", "erasure_trigger"}
+UNEXPLAINED |= {"script_check_version", "timer_grants", "revoke_timers"}
 # LISTEN, UNLISTEN and COMMIT need no privilege.
 UNEXPLAINED |= {"listen_probe", "unlisten_probe", "commit_and_chain"}
 # Only `relay migrate` runs this statement. It takes no parameters, so its percent signs are not escaped.

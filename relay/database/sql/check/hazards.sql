@@ -80,6 +80,13 @@ SELECT f.kind, f.on_table, f.name, false AS stops
                             WHERE l.relation = r.oid AND l.mode = 'ShareUpdateExclusiveLock'
                               AND l.database = (SELECT d.oid FROM pg_database d WHERE d.datname = current_database()))
          UNION ALL
+        SELECT 'narrow id', o.name, format('%%s ALTER %%I', k.conrelid::regclass, a.attname)
+          FROM relay_table o
+          JOIN pg_constraint k ON k.confrelid = o.oid AND k.conparentid = 0
+          JOIN pg_attribute id ON id.attrelid = o.oid AND id.attname = 'id'
+          JOIN pg_attribute a ON a.attrelid = k.conrelid AND a.attnum = k.conkey[array_position(k.confkey, id.attnum)]
+         WHERE o.name = 'job' AND a.attlen IN (2, 4)
+         UNION ALL
         SELECT 'role', '', w.name
           FROM unnest('{outbox_producer,outbox_reader,outbox_relay}'::text[]) AS w (name)
          WHERE w.name NOT IN (SELECT r.rolname FROM pg_roles r)
@@ -102,7 +109,9 @@ SELECT f.kind, f.on_table, f.name, false AS stops
         SELECT 'mode', o.name, t.tgname::text
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid
-         WHERE t.tgname = 'job_route_loaded' AND t.tgenabled = 'O'
+         WHERE t.tgname IN ('job_route_loaded', 'job_check_id_stamp', 'job_follow_id', 'operation_follow_id',
+                            'replay_follow_id')
+           AND t.tgenabled = 'O'
          UNION ALL
         SELECT 'erasure trigger', o.name, t.tgname::text
           FROM relay_table o
@@ -113,7 +122,7 @@ SELECT f.kind, f.on_table, f.name, false AS stops
           FROM relay_table o
           JOIN pg_trigger t ON t.tgrelid = o.oid
          WHERE t.tgname IN ('job_route', 'job_is_valid', 'attempt_forget', 'job_forget_response', 'order_check_start',
-                            'order_check_run', 'renumbering_run')
+                            'order_check_run', 'renumbering_run', 'job_check_id_stamp')
            AND t.tgenabled NOT IN ('O', 'A')
          UNION ALL
         SELECT CASE r.setrole WHEN 0 THEN 'read-only database' ELSE 'read-only role' END, '',

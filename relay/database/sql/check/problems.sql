@@ -50,7 +50,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
                        ('tenant_allowance', 'table'), ('portal_session', 'table'), ('mutex', 'table'),
                        ('erasure', 'table'), ('response', 'table'), ('idle', 'sequence'), ('job_id_seq', 'sequence'),
                        ('operation_id_seq', 'sequence'), ('orphan_queue', 'table'), ('orphan_scan', 'table'),
-                       ('replica_topics', 'table'), ('pruned_history', 'table')) AS w (name, what)
+                       ('replica_topics', 'table'), ('pruned_history', 'table'),
+                       ('job_id_stamp', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
          UNION ALL

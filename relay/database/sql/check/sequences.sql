@@ -1,5 +1,6 @@
 -- Finds sequences that would return an id that is already in use. Returns the table, the next id, and the highest id
--- used. A sequence can fall behind after a switchover by logical replication, or after a restore of individual tables.
+-- used. A sequence can fall behind after a manual setval, or after a restore of individual tables. The job id sequence
+-- is skipped if the next INSERT will advance it (schema/ids.sql).
 --
 -- An open transaction cannot cause a false alarm, because the sequence advances before the row becomes visible.
 -- Attempts and audit log entries are included because they can outlive their jobs. Unfinished backfills are included
@@ -15,6 +16,7 @@ SELECT f.name, f.next, f.highest
                           ORDER BY o.job_id DESC LIMIT 1),
                         (SELECT max(b.last_id) FROM outbox.backfill b WHERE b.ended_at IS NULL)) AS highest
           FROM outbox.job_id_seq s
+         WHERE outbox.has_fresh_ids()
          UNION ALL
         SELECT 'operation', s.last_value + s.is_called::integer,
                (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1)

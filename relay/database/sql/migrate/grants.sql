@@ -58,7 +58,9 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.fire_timers, outbox.fire_due_timers TO outbox_relay;
     GRANT SELECT, UPDATE, DELETE ON outbox.timer TO outbox_relay;
     GRANT SELECT ON outbox.timer TO outbox_reader;
-    GRANT SELECT ON SEQUENCE outbox.idle, outbox.job_id_stamp TO PUBLIC;
+    GRANT SELECT ON SEQUENCE outbox.idle TO PUBLIC;
+    GRANT SELECT ON SEQUENCE outbox.job_id_stamp TO PUBLIC, outbox_relay;
+    GRANT EXECUTE ON FUNCTION outbox.current_id_stamp, outbox.has_fresh_ids TO PUBLIC, outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.check_job, outbox.is_event_topic TO PUBLIC, outbox_producer, outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.content_bytes TO PUBLIC, outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.default_priority TO PUBLIC, outbox_producer;
