@@ -130,9 +130,8 @@ def psycopg(
     before that database was given a name, pass the name as `first_database`. Its events are then compared with each
     other whether or not they carry the name.
 
-    Warning: after a restore or failover, the sender's database can assign new events lower sequence numbers than
-    earlier events, and `drop_older` then drops them silently. The relay's operator must run `relay advance-ids` to
-    prevent this.
+    Warning: a newly installed outbox starts at sequence number 1. If the sender moves to one, its operator must first
+    run `relay advance-ids`, or `drop_older` silently drops the new events.
     """
     statement, values = _build_insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("%s", "%s", "%s", "%s"), values

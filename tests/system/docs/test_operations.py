@@ -18,9 +18,7 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.problems import catalog_problems, raise_on_fatal_problems
 from relay.database.statements import SQL
-from relay.errors import SchemaError
 from relay.local.sandbox import Sandbox
-from tests.support.command import run_relay
 from tests.support.environment import MAJOR, OPTIONS
 from tests.support.markdown import ROOT, blocks, inline_code, snippet, table, text
 from tests.support.postgres import Postgres
@@ -197,7 +195,7 @@ def server_pair() -> Iterator[tuple[Postgres, Postgres]]:
 
 
 @pytest.mark.long
-async def test_advance_ids_command_prevents_job_id_reuse_after_logical_replication(
+async def test_no_id_is_reused_after_a_switchover_by_logical_replication(
     server_pair: tuple[Postgres, Postgres], tmp_path: Path
 ) -> None:
     blue, green = server_pair
@@ -210,6 +208,7 @@ async def test_advance_ids_command_prevents_job_id_reuse_after_logical_replicati
     insert = (
         b"INSERT INTO outbox.job (topic, destination, entity_key, payload) VALUES ('t', 'a', 'e', '{}') RETURNING id"
     )
+    audit = b"INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'sync') RETURNING id"
     with psycopg.connect(old, autocommit=True) as before, psycopg.connect(new, autocommit=True) as after:
         for _ in range(3):
             before.execute(insert)
@@ -217,19 +216,16 @@ async def test_advance_ids_command_prevents_job_id_reuse_after_logical_replicati
         subscription = snippet(BACKUP, "sql subscription")
         assert "host=old.example dbname=app user=replicator" in subscription
         after.execute(subscription.replace("host=old.example dbname=app user=replicator", make_conninfo(old)).encode())
+        await eventually(lambda: after.execute(CAUGHT_UP.encode()).fetchall() == [(True, 3)])
+        # The old server's ids now pass those that the initial copy chose on the new server.
+        before.execute("VACUUM FULL outbox.job")
+        before.execute(audit)
         before.execute(insert)
         await eventually(lambda: after.execute(CAUGHT_UP.encode()).fetchall() == [(True, 4)])
         assert await compare_schema_version(new) == await compare_schema_version(old)
 
-        await _assert_refused(new)
-        assert (await run_relay(["advance-ids"], {"RELAY_DATABASE_DSN": new}, tmp_path))[0] == 0
         after.execute("DROP SUBSCRIPTION green")
         async with Database(new, name="operations") as connections:
             await raise_on_fatal_problems(await compare_schema_version(new), connections)
         assert after.execute(insert).fetchall() > before.execute(insert).fetchall()
-
-
-async def _assert_refused(dsn: str) -> None:
-    async with Database(dsn, name="operations") as connections:
-        with pytest.raises(SchemaError, match=r"would reuse id 1, .* run `relay advance-ids`"):
-            await raise_on_fatal_problems(await compare_schema_version(dsn), connections)
+        assert after.execute(audit).fetchall() > before.execute(audit).fetchall()
