@@ -74,7 +74,7 @@ async def test_documented_script_makes_a_citus_managed_job_table_local_again(clu
     await cluster.run("SELECT citus_add_local_table_to_metadata('outbox.job')")
     assert "Citus manages outbox.job" in (await cluster.relay("check", code=1)).output
     await cluster.shell(snippet(PAGE, "sh undo"), COORDINATOR_DSN=cluster.dsn())
-    for arguments in (["migrate"], ["advance-ids"], ["check", "--schema"]):
+    for arguments in (["migrate"], ["check", "--schema"]):
         await cluster.relay(*arguments)
     await cluster.run(snippet(PAGE, "sql coordinator"), user="shop")
     assert await cluster.run("SELECT count(DISTINCT id) FROM outbox.job") == [(2,)]
