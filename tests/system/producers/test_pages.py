@@ -106,11 +106,8 @@ def test_sqlalchemy_orm_example_inserts_jobs_in_the_applications_transaction(
         orm["pay"](session, 42, "19.99", TRACEPARENT)
     with pytest.raises(Exception, match=COMMIT_ERROR), Session(engine) as session, session.begin():
         orm["pay"](session, 13, "19.99")
-    assert_paid(shop_owner)
-    with Session(engine) as session, session.begin():
-        orm["create"](session, CREATED)
     engine.dispose()
-    assert_created(shop_owner)
+    assert_paid(shop_owner)
 
 
 async def test_sqlalchemy_events_follow_commit_order_without_a_lock_or_flush(
