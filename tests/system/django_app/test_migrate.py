@@ -7,7 +7,7 @@ import pytest
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
-from relay.database.schema.upgrade import build_script, script_parts
+from relay.database.schema.upgrade import build_script, record_statement, script_parts
 from relay.database.statements import SQL
 from tests.support.django_app.project import LATEST, Project
 from tests.support.heartbeats import keep_replicas_alive
@@ -201,8 +201,9 @@ def test_migration_with_an_exported_script_still_applies(project: Project) -> No
 
 def test_django_app_upgrades_a_schema_installed_by_the_sql_script_of_an_earlier_release(project: Project) -> None:
     parts = [part.decode() for part in script_parts(0, one_login=True)]
-    # Omit the last migration and its record.
-    project.add_migration(f"migrations.RunSQL({parts[:-3] + parts[-1:]!r})")
+    # Omit the last migration's record, and everything from there to the statement that restores the role.
+    last_record = parts.index(f"{record_statement(load_migrations()[-1]).decode()};")
+    project.add_migration(f"migrations.RunSQL({parts[:last_record] + parts[-1:]!r})")
     assert f"from version {LATEST - 1} to {LATEST}" in project.manage("migrate")
 
 

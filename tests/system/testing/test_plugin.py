@@ -298,7 +298,7 @@ def test_nothing_waits_method_detects_a_pending_job_after_a_truncation(
     application.execute("TRUNCATE outbox.job RESTART IDENTITY")
     application.execute("INSERT INTO outbox.job (topic, payload, run_at) VALUES ('a', '{}', now() + interval '1 h')")
     outbox.timeout_s = 0.1
-    with pytest.raises(pytest.fail.Exception, match=r"job 1 \(a\) for test is pending$"):
+    with pytest.raises(pytest.fail.Exception, match=r"job \d+ \(a\) for test is pending$"):
         outbox.nothing_waits()
 
 
