@@ -124,7 +124,7 @@ async def test_dependent_function_works_after_a_restore_without_privileges(depen
     await migrate(restored)
     async with connected(restored) as connection:
         await connection.execute("SET ROLE outbox_producer")
-        assert await value(connection, "SELECT announce(1)") == 1
+        assert await value(connection, "SELECT announce(1)") == await value(connection, "SELECT id FROM outbox.job")
     assert await differences(restored) == []
 
 

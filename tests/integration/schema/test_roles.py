@@ -1,5 +1,7 @@
 """The producer, relay and reader roles have only the privileges that they need."""
 
+import re
+
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
@@ -161,15 +163,16 @@ async def test_reader_role_can_read_destination_and_replica_status(database: str
     assert [each.name for each in status.replicas] == ["pod-1-01234567"]
 
 
-async def test_public_has_no_privileges_except_execute_on_five_helper_functions(connection: Connection) -> None:
+async def test_public_has_no_privileges_except_execute_on_helper_functions(connection: Connection) -> None:
     query = (
         "SELECT p.proname FROM pg_proc p WHERE p.pronamespace = 'outbox'::regnamespace"
         " AND has_function_privilege('public', p.oid, 'EXECUTE')"
     )
     # outbox.longest_wait_s calls after_endpoints, which runs with its caller's privileges. A column default and the
-    # relay's triggers and statements call the others, which read only their arguments and a setting.
+    # relay's triggers and statements call the others, which read only their arguments, a setting and the id stamp.
     public = ["after_endpoints", "check_job", "content_bytes", "default_priority", "is_event_topic"]
-    assert sorted(await column(connection, query)) == public
+    public += ["current_id_stamp", "has_fresh_ids"]
+    assert sorted(await column(connection, query)) == sorted(public)
     query = (
         "SELECT oid::regclass::text FROM pg_class WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r'"
         " AND (has_any_column_privilege('public', oid, 'SELECT, INSERT, UPDATE, REFERENCES')"
@@ -187,10 +190,14 @@ async def test_no_function_depends_on_the_callers_search_path(connection: Connec
     assert await column(connection, query) == ["search_path=pg_catalog, pg_temp"]
     # The names in a SQL-standard body (prosqlbody) are resolved when the function is created.
     without = (
-        "SELECT count(*) FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
+        "SELECT prosrc FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
         " AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (proconfig), false) AND prosqlbody IS NULL"
     )
-    assert await value(connection, without) == 0
+    # outbox.check_id_stamp omits the setting for speed, so its body may contain only keywords and qualified calls.
+    [body] = await column(connection, without)
+    words = re.sub(r"'[^']*'|\boutbox\.\w+\(\)|[,;]|\bHINT =", " ", body).split()
+    keywords = "BEGIN END IF THEN RETURN NULL PERFORM EXCEPTION WHEN OTHERS RAISE WARNING SQLERRM USING"
+    assert set(words) == set(keywords.split())
 
 
 async def test_producer_cannot_hijack_routing_with_a_temporary_table(
