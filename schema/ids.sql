@@ -27,21 +27,22 @@
 -- after job_id_seq, so that a data-only restore overwrites the stamp last.
 CREATE SEQUENCE outbox.job_id_stamp MINVALUE -9223372036854775808 START 0;
 
-COMMENT ON SEQUENCE outbox.job_id_stamp IS 'The value of outbox.current_id_stamp() when job ids were last advanced.';
+COMMENT ON SEQUENCE outbox.job_id_stamp IS 'The value of outbox.current_id_stamp when job ids were last advanced.';
 
 -- These two functions have no SET clause, so that PostgreSQL inlines them. The names in a RETURN body are resolved when
--- the function is created, so the caller's search_path has no effect.
-CREATE FUNCTION outbox.current_id_stamp() RETURNS bigint
+-- the function is created, so the caller's search_path has no effect. The table is a parameter for the same
+-- reason: naming it would create a dependency, which `pg_restore --clean` cannot drop if the dump lacks the function.
+CREATE FUNCTION outbox.current_id_stamp(job_table regclass) RETURNS bigint
     LANGUAGE sql STABLE
     RETURN pg_catalog.hashtextextended(
-        pg_catalog.pg_relation_filepath('outbox.job'),
+        pg_catalog.pg_relation_filepath(job_table),
         (pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) * 1000000::float8)::bigint);
 
 COMMENT ON FUNCTION outbox.current_id_stamp IS 'Identifies this copy of outbox.job and this start of the server.';
 
-CREATE FUNCTION outbox.has_fresh_ids() RETURNS boolean
+CREATE FUNCTION outbox.has_fresh_ids(job_table regclass) RETURNS boolean
     LANGUAGE sql
-    RETURN (pg_catalog.pg_sequence_last_value('outbox.job_id_stamp') = outbox.current_id_stamp()) IS TRUE;
+    RETURN (pg_catalog.pg_sequence_last_value('outbox.job_id_stamp') = outbox.current_id_stamp(job_table)) IS TRUE;
 
 COMMENT ON FUNCTION outbox.has_fresh_ids IS 'False if the next INSERT will advance the job id sequence.';
 
@@ -64,12 +65,12 @@ CREATE FUNCTION outbox.ensure_fresh_ids() RETURNS void
 AS $$
 BEGIN
     INSERT INTO outbox.mutex (kind, name) VALUES ('ids', '');
-    IF NOT outbox.has_fresh_ids() THEN
+    IF NOT outbox.has_fresh_ids('outbox.job') THEN
         PERFORM setval('outbox.job_id_seq',
                        greatest((extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
                                 greatest(s.last_value, (SELECT max(j.id) FROM outbox.job j)) + 1000000))
            FROM outbox.job_id_seq s;
-        PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp());
+        PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'));
     END IF;
     RAISE SQLSTATE 'OB000';
 EXCEPTION WHEN SQLSTATE 'OB000' THEN
@@ -89,7 +90,7 @@ CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
     SECURITY DEFINER
 AS $$
 BEGIN
-    IF outbox.has_fresh_ids() THEN
+    IF outbox.has_fresh_ids(TG_RELID) THEN
         RETURN NULL;
     END IF;
     BEGIN

@@ -25,7 +25,7 @@ BEGIN
       WHERE relnamespace = 'outbox'::regnamespace;
     PERFORM setval('outbox.idle', 0);
     -- As in a new outbox, job ids start at 1.
-    PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp());
+    PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'));
     -- A test may have created these optional indexes.
     DROP INDEX IF EXISTS outbox.job_tenant, outbox.job_endpoint_due, outbox.job_entity, outbox.job_dead_entity;
 END $$;

@@ -249,7 +249,7 @@ async def test_lastval_is_the_job_id_after_the_first_insert(connection: Connecti
     await simulate_restart(connection)
     await producer.execute("CREATE TEMPORARY SEQUENCE orders START 42; SELECT nextval('orders')")
     await producer.execute("INSERT INTO outbox.job (topic, payload) SELECT 't', '{}' WHERE false")
-    assert await value(producer, "SELECT outbox.has_fresh_ids() AND lastval() = 42")
+    assert await value(producer, "SELECT outbox.has_fresh_ids('outbox.job') AND lastval() = 42")
 
 
 @pytest.mark.parametrize("isolation", list(psycopg.IsolationLevel)[1:], ids=lambda level: level.name)
@@ -297,7 +297,7 @@ async def test_id_check_never_calls_functions_or_operators_from_a_producers_sear
         CREATE SCHEMA own;
         CREATE FUNCTION own.equal(bigint, bigint) RETURNS boolean LANGUAGE sql RETURN true;
         CREATE OPERATOR own.= (LEFTARG = bigint, RIGHTARG = bigint, FUNCTION = own.equal);
-        CREATE FUNCTION own.has_fresh_ids() RETURNS boolean LANGUAGE sql RETURN true;
+        CREATE FUNCTION own.has_fresh_ids(oid) RETURNS boolean LANGUAGE sql RETURN true;
         CREATE FUNCTION own.ensure_fresh_ids() RETURNS boolean LANGUAGE sql RETURN true;
         CREATE FUNCTION own.setval(regclass, bigint) RETURNS bigint LANGUAGE sql RETURN 1;
         SET search_path = own, pg_catalog""")

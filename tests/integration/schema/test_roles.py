@@ -195,7 +195,7 @@ async def test_no_function_depends_on_the_callers_search_path(connection: Connec
     )
     # outbox.check_id_stamp omits the setting for speed, so its body may contain only keywords and qualified calls.
     [body] = await column(connection, without)
-    words = re.sub(r"'[^']*'|\boutbox\.\w+\(\)|[,;]|\bHINT =", " ", body).split()
+    words = re.sub(r"'[^']*'|\boutbox\.\w+\((TG_RELID)?\)|[,;]|\bHINT =", " ", body).split()
     keywords = "BEGIN END IF THEN RETURN NULL PERFORM EXCEPTION WHEN OTHERS RAISE WARNING SQLERRM USING"
     assert set(words) == set(keywords.split())
 

@@ -16,7 +16,7 @@ SELECT f.name, f.next, f.highest
                           ORDER BY o.job_id DESC LIMIT 1),
                         (SELECT max(b.last_id) FROM outbox.backfill b WHERE b.ended_at IS NULL)) AS highest
           FROM outbox.job_id_seq s
-         WHERE outbox.has_fresh_ids()
+         WHERE outbox.has_fresh_ids('outbox.job')
          UNION ALL
         SELECT 'operation', s.last_value + s.is_called::integer,
                (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1)

@@ -2,4 +2,4 @@
 -- the clock, as it does after a restore (schema/ids.sql).
 --
 -- locks   none that block other sessions.
-SELECT pg_catalog.setval('outbox.job_id_stamp', outbox.current_id_stamp())
+SELECT pg_catalog.setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'))
