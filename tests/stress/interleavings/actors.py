@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Self
 
-from psycopg import AsyncConnection
+from psycopg import AsyncConnection, IsolationLevel
 from psycopg.conninfo import make_conninfo
 
 from relay.database.connection.pool import Database
@@ -58,6 +58,8 @@ class Actors:
         self.producers = [
             await self._stack.enter_async_context(await AsyncConnection.connect(self._dsn)) for _ in range(2)
         ]
+        # The first producer's jobs keep their ids at commit, so a lower id can commit late.
+        await self.producers[0].set_isolation_level(IsolationLevel.REPEATABLE_READ)
         self.claimers = [await self._actor(n) for n in range(REPLICAS)]
         self.settlers = [await self._actor(REPLICAS + n) for n in range(REPLICAS)]
         self.sweeper, self.operator = await self._actor(2 * REPLICAS), await self._actor(2 * REPLICAS + 1)

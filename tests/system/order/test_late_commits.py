@@ -1,13 +1,15 @@
 """Jobs that commit out of id order, or that are rolled back and leave gaps in the ids."""
 
 import pytest
-from psycopg import AsyncConnection
+from psycopg import AsyncConnection, IsolationLevel
 
 from tests.support.engine.jobs import Jobs, claim, done
 from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 
 INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"
+# At this level, a transaction cannot see that it was overtaken, so its jobs get no new ids at commit.
+KEEPS_IDS = IsolationLevel.REPEATABLE_READ
 
 
 async def insert(producer: AsyncConnection) -> int:
@@ -21,6 +23,7 @@ async def test_lower_job_id_committed_after_a_higher_id_was_delivered_is_still_d
     store: Store, jobs: Jobs, database: str
 ) -> None:
     async with await AsyncConnection.connect(database) as slow:
+        await slow.set_isolation_level(KEEPS_IDS)
         late = await insert(slow)
         earlier = await insert(jobs.connection)
         assert await deliver(store) == [earlier]
@@ -34,6 +37,7 @@ async def test_lower_job_id_committed_while_a_higher_id_is_running_is_delivered_
     store: Store, jobs: Jobs, database: str, *, chain: bool
 ) -> None:
     async with await AsyncConnection.connect(database) as slow:
+        await slow.set_isolation_level(KEEPS_IDS)
         late = await insert(slow)
         earlier, last = await insert(jobs.connection), await insert(jobs.connection)
         [running] = await claim(store)
