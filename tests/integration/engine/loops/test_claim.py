@@ -7,6 +7,7 @@ from dataclasses import replace
 import psycopg
 import pytest
 
+from relay.database.statements import SQL
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Job, Settlement
@@ -206,6 +207,8 @@ async def commit_late(connection: Connection) -> None:
         " VALUES ('t', 'shop', '{}', now() - interval '1 minute', now() - interval '1 minute')"
     )
     await connection.execute("SET session_replication_role = origin")
+    # A backdated job in the replica role looks replicated, which would advance the next id to the clock.
+    await connection.execute(SQL["stamp_new_outbox"])
 
 
 async def test_late_committed_job_is_claimed_when_a_backlog_ends(claim_loop: ClaimLoop, connection: Connection) -> None:
