@@ -32,6 +32,7 @@ CREATE FUNCTION outbox.start_order_check() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
     -- The plan is cached, and can be made while the table has no pages.
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 BEGIN
     -- A transaction can become read-only after it has written, and must still be able to commit.
@@ -105,10 +106,13 @@ BEGIN
     END IF;
 
     WITH newer AS (
-        -- Restored and copied jobs are older than the transaction. Another transaction can have the same start time, so
-        -- `xmin` decides: it is this transaction's id, or a later id that is in progress, which is a savepoint's.
+        -- `created_at` rules out jobs that this transaction has only restored, copied or updated, unless the producer
+        -- sets that column itself. Another transaction can have the same start time, so `xmin` decides: it is this
+        -- transaction's id, or a later id that is in progress, which is a savepoint's.
         SELECT j.id, j.entity_key COLLATE "C" AS entity, j.destination COLLATE "C" AS destination,
-               CASE WHEN j.created_at <> now() OR j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
+               CASE WHEN j.created_at <> now() AND current_setting('outbox.sets_created_at', true) IS DISTINCT FROM 'on'
+                         THEN false
+                    WHEN j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
                     WHEN j.xmin = own.id::xid THEN true
                     ELSE pg_xact_status((own.id::text::bigint + age(own.id::xid) - age(j.xmin))::text::xid8)
                          = 'in progress' END AS is_own
@@ -185,6 +189,7 @@ CREATE FUNCTION outbox.renumber_jobs() RETURNS trigger
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 DECLARE
     saved bigint := nullif(current_setting('outbox.lastval', true), '');

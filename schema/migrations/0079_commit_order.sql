@@ -24,6 +24,7 @@ CREATE FUNCTION outbox.start_order_check() RETURNS trigger
     SET search_path = pg_catalog, pg_temp
     -- The plan is cached, and can be made while the table has no pages.
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 BEGIN
     -- A transaction can become read-only after it has written, and must still be able to commit.
@@ -88,10 +89,13 @@ BEGIN
     END IF;
 
     WITH newer AS (
-        -- Restored and copied jobs are older than the transaction. Another transaction can have the same start time, so
-        -- `xmin` decides: it is this transaction's id, or a later id that is in progress, which is a savepoint's.
+        -- `created_at` rules out jobs that this transaction has only restored, copied or updated, unless the producer
+        -- sets that column itself. Another transaction can have the same start time, so `xmin` decides: it is this
+        -- transaction's id, or a later id that is in progress, which is a savepoint's.
         SELECT j.id, j.entity_key COLLATE "C" AS entity, j.destination COLLATE "C" AS destination,
-               CASE WHEN j.created_at <> now() OR j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
+               CASE WHEN j.created_at <> now() AND current_setting('outbox.sets_created_at', true) IS DISTINCT FROM 'on'
+                         THEN false
+                    WHEN j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
                     WHEN j.xmin = own.id::xid THEN true
                     ELSE pg_xact_status((own.id::text::bigint + age(own.id::xid) - age(j.xmin))::text::xid8)
                          = 'in progress' END AS is_own
@@ -158,6 +162,7 @@ CREATE FUNCTION outbox.renumber_jobs() RETURNS trigger
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET jit = off
 AS $$
 DECLARE
     saved bigint := nullif(current_setting('outbox.lastval', true), '');
@@ -296,7 +301,14 @@ BEGIN
             END IF;
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
-                keeps_id := (NEW.created_at = now() AND (NEW.id = drawn OR nested)) IS NOT TRUE;
+                keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
+                IF NEW.created_at <> now() THEN
+                    -- An ORM may set `created_at` for a new job, whereas a copy also has its original's schedule.
+                    keeps_id := keeps_id OR NEW.run_at < now() OR NEW.scheduled_at IS NOT NULL;
+                    IF keeps_id IS NOT TRUE THEN
+                        PERFORM set_config('outbox.sets_created_at', 'on', true);
+                    END IF;
+                END IF;
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

@@ -13,6 +13,7 @@ from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from relay.database.schema.problems import catalog_problems
 from relay.database.schema.upgrade import build_script
+from tests.support.markdown import snippet
 from tests.support.queries import column, rows, until, value
 from tests.support.schema.rows import connected, insert, subscribe
 
@@ -73,6 +74,8 @@ HISTORIES = {
     "after an entity named *": [job("other", "*"), LAST, OVERTAKEN],
     "after an unordered job": [job("other", entity_key="NULL"), LAST, OVERTAKEN],
     "with options": [job("last", priority="0", max_attempts="3", run_at="now() + interval '1 h'"), OVERTAKEN],
+    "with the ORM's creation time": [job("last", created_at="now() - interval '0.1 s'"), OVERTAKEN],
+    "with the ORM's creation time and NULL": [job("last", created_at="clock_timestamp()", run_at="NULL"), OVERTAKEN],
     "open savepoint": ["SAVEPOINT s", LAST, OVERTAKEN],
     "released savepoint": ["SAVEPOINT s", LAST, "RELEASE s", OVERTAKEN],
     "after a rolled back job": ["SAVEPOINT s", job("gone"), "ROLLBACK TO s", LAST, OVERTAKEN],
@@ -231,7 +234,7 @@ async def test_uncommitted_newer_job_neither_changes_an_id_nor_delays_the_commit
 @pytest.mark.parametrize(
     "load",
     [
-        job("loaded", created_at="now() - interval '1 day'"),
+        job("loaded", created_at="now() - interval '1 day'", run_at="now() - interval '1 day'"),
         job("loaded", id="-5").replace("VALUES", "OVERRIDING SYSTEM VALUE VALUES"),
         "SET LOCAL session_replication_role = replica; " + job("loaded"),
     ],
@@ -251,6 +254,14 @@ async def test_pending_check_does_not_make_the_transaction_fail(owner, statement
     async with owner.transaction():
         await owner.execute(f"{LAST}; INSERT INTO notes DEFAULT VALUES; {statement}")
     assert await column(owner, "SELECT id FROM notes") == [700]
+
+
+async def test_schema_can_be_dropped_once_the_pending_check_has_run(owner):
+    async with owner.transaction():
+        await owner.execute(LAST)
+        await owner.execute(snippet("docs/produce/contract.md", "run the order check"))
+        await owner.execute("DROP SCHEMA outbox CASCADE")
+    assert await value(owner, "SELECT to_regnamespace('outbox')") is None
 
 
 async def test_transaction_can_insert_a_job_between_two_migration_scripts(new_database):

@@ -74,7 +74,8 @@ async def test_migrate_check_warns_that_pending_migrations_affect_a_publication(
 def test_changed_tables_matches_the_tables_that_each_migration_creates_or_extends(new_database):
     columns = """
         SELECT relname, attname, atttypid FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-         WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r' AND NOT attisdropped"""
+         WHERE relnamespace = 'outbox'::regnamespace AND relkind = 'r' AND NOT attisdropped
+           AND relpersistence = 'p'"""  # publications never include unlogged tables
     with psycopg.connect(new_database) as connection:
         connection.execute(CREATE_SCHEMA + CREATE_MIGRATION_TABLE + SQL["create_roles"])
         for migration in load_migrations():
