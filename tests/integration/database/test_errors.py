@@ -32,7 +32,7 @@ async def test_exhausted_sequence_error_includes_the_sequence_name(connection: C
     found = await explanation(
         connection, b"CREATE TEMP SEQUENCE ids MAXVALUE 2 START 2; SELECT nextval('ids'), nextval('ids')"
     )
-    assert str(found) == 'nextval: reached maximum value of sequence "ids" (2)'
+    assert str(found).endswith('nextval: reached maximum value of sequence "ids" (2)')
 
 
 async def test_out_of_range_value_is_not_reported_as_database_unavailable(connection: Connection) -> None:

@@ -37,7 +37,9 @@ def configured(installation: Installation, rotation: PasswordRotation, receiver:
     """An installation that reads the database password from a file."""
     dsn = rotation.dsn(installation.dsn)
     database = {"dsn": dsn, "password": {"file": str(rotation.file)}}
-    installation.configure({"shop": {"url": receiver.url()}}, database=database)
+    # Ending a session can lose the result of a claim, whose job then waits until its lease expires.
+    short_lease = {"replica": {"lease_s": 30}, "defaults": {"deadline_s": 20}}
+    installation.configure({"shop": {"url": receiver.url()}}, database=database, **short_lease)
     return installation
 
 

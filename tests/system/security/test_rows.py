@@ -155,14 +155,14 @@ async def test_advisory_locks_open_transactions_and_odd_notifications_do_not_blo
     await producer.execute("SELECT pg_advisory_lock(hashtextextended('order-1', 7236828793))")
     await producer.execute("SET idle_in_transaction_session_timeout = 0")
     await producer.execute("BEGIN")
-    uncommitted = await insert(producer, entity_key="order-1")
+    await insert(producer, entity_key="order-1")
     replica = await running(installation, wire)
     for payload in ("shop", "nobody", "", "x" * 7_999, SQL_TEXT, "\x1b[2J"):
         await connection.execute("SELECT pg_notify('outbox', %s)", [payload])
     jobs = [await insert(connection, entity_key="order-1") for _ in range(3)]
     await wire.wait_for(*jobs)
     await producer.execute("COMMIT")
-    await wire.wait_for(uncommitted)
+    await wire.wait_for(await value(connection, "SELECT max(id) FROM outbox.job"))  # the overtaken job has a new id
     assert replica.process.poll() is None
 
 
