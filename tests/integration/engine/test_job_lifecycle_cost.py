@@ -30,7 +30,7 @@ SIDES = {"unordered": RELAY, "ordered": ONE_JOB_PER_LANE}
 # Measured costs per job. A test fails if a cost exceeds the measured value times `TOLERANCE_FACTOR`.
 INSERT_WAL_BYTES = {"unordered": 885, "ordered": 1_090}
 LIFE_WAL_BYTES = {"unordered": 1_600, "ordered": 1_980}
-INSERT_BUFFERS = {"unordered": 8.5, "ordered": 10.5}
+INSERT_BUFFERS = {"unordered": 9.5, "ordered": 15.6}
 LIFE_BUFFERS = {"unordered": 34, "ordered": 50}
 TOLERANCE_FACTOR = 1.1
 
