@@ -210,7 +210,7 @@ REVOKE EXECUTE ON FUNCTION
 GRANT SELECT ON outbox.order_check, outbox.renumbering TO outbox_reader, outbox_relay;
 GRANT SELECT ON SEQUENCE outbox.restored_lastval TO PUBLIC;
 
--- Step 4 is new.
+-- Step 4 is new, and an idle flag of 1 has no special meaning in step 7.
 CREATE OR REPLACE FUNCTION outbox.route() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
