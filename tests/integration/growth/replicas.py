@@ -47,6 +47,10 @@ INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}');
 ALTER TABLE outbox.job ENABLE TRIGGER USER;
 INSERT INTO outbox.erasure VALUES ('gone', now(), '{}');
 """
+# The delivery of one retry shows the replica that the receiver has recovered.
+_RETRY_ONE = """
+UPDATE outbox.job SET run_at = now() - interval '1 day' WHERE destination = 'billing' AND entity_key = 'retry-0000001'
+"""
 _LOW_CONCURRENCY = {"max_in_flight": 4}
 
 
@@ -158,6 +162,8 @@ def _in_the_outage(outbox: Outbox) -> list[Execution]:
 
 
 def _in_the_recovery(outbox: Outbox) -> list[Execution]:
+    with psycopg.connect(outbox.installation.dsn) as connection:
+        connection.execute(_RETRY_ONE)
     with _replica(outbox, {"billing": {"rate_per_s": 100}}) as replica:
         replica.start()
         return replica.first("claim settle settle_lanes", times=10) + replica.first("expedite_retries")

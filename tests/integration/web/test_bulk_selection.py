@@ -9,6 +9,7 @@ import httpx
 import pytest
 
 from relay.cli import dead, job, route
+from relay.database.statements import SQL
 from relay.operator.replay import replays
 from relay.web.admin import service
 from relay.web.admin.bulk_links import bulk_command
@@ -103,6 +104,7 @@ async def test_bulk_actions_on_a_filtered_list_select_only_the_listed_jobs(
             ages = ("9 days", "5 min") if name == "until" else ("5 min", "9 days")
             await connection.execute("DELETE FROM outbox.job; DELETE FROM outbox.attempt")
             await connection.execute("ALTER TABLE outbox.job ALTER id RESTART")
+            await connection.execute(SQL["stamp_new_outbox"])
             await connection.execute(TWO_JOBS, {"status": status, "first_age": ages[0], "second_age": ages[1]})
             query = urlencode({name: SAMPLES[name], **({"since": "30d"} if name == "payload" else {})})
             paths = [f"/admin/jobs?status={status}&{query}"]
