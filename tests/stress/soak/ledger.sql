@@ -28,6 +28,17 @@ $$;
 CREATE TRIGGER zz_note AFTER INSERT ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION shop.note();
 
+-- A job that was overtaken gets a new id when its transaction commits.
+CREATE FUNCTION shop.renumber() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    UPDATE shop.ledger l SET job_id = NEW.id WHERE l.job_id = OLD.id;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER zz_note_new_id AFTER UPDATE OF id ON outbox.job
+    FOR EACH ROW EXECUTE FUNCTION shop.renumber();
+
 CREATE ROLE shop LOGIN IN ROLE outbox_producer;
 CREATE ROLE relay LOGIN IN ROLE outbox_relay;
 GRANT USAGE ON SCHEMA shop TO shop;

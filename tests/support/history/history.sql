@@ -63,3 +63,14 @@ CREATE TRIGGER zz_record_update AFTER UPDATE ON outbox.job
     FOR EACH ROW WHEN (OLD.status <> NEW.status OR OLD.holds_lane <> NEW.holds_lane) EXECUTE FUNCTION chaos.record();
 CREATE TRIGGER zz_record_delete AFTER DELETE ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION chaos.record();
+
+-- A job that was overtaken gets a new id before its transaction commits, so no other session has seen the old one.
+CREATE FUNCTION chaos.renumber() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    UPDATE chaos.history h SET job_id = NEW.id WHERE h.job_id = OLD.id;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER zz_record_new_id AFTER UPDATE OF id ON outbox.job
+    FOR EACH ROW EXECUTE FUNCTION chaos.renumber();
