@@ -83,11 +83,12 @@ COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the job id sequence if 
 -- A failure is only a warning, because losing the application's transaction is worse than reusing an id. The stamp then
 -- stays out of date, so the next INSERT tries again.
 --
--- Setting search_path would make this function about 40% more expensive. Its body must therefore contain no
--- operator, no type name and no unqualified function name, which a producer could replace with its own.
+-- Omitting the search_path would save little, and would cause replanning whenever the caller's search_path differs from
+-- the previous caller's, as it does for the copies of a fan-out.
 CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF outbox.has_fresh_ids(TG_RELID) THEN

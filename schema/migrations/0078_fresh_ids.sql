@@ -69,6 +69,7 @@ COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the job id sequence if 
 CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF outbox.has_fresh_ids(TG_RELID) THEN

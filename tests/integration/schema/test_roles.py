@@ -1,7 +1,5 @@
 """The producer, relay and reader roles have only the privileges that they need."""
 
-import re
-
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
@@ -190,14 +188,10 @@ async def test_no_function_depends_on_the_callers_search_path(connection: Connec
     assert await column(connection, query) == ["search_path=pg_catalog, pg_temp"]
     # The names in a SQL-standard body (prosqlbody) are resolved when the function is created.
     without = (
-        "SELECT prosrc FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
+        "SELECT count(*) FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
         " AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (proconfig), false) AND prosqlbody IS NULL"
     )
-    # outbox.check_id_stamp omits the setting for speed, so its body may contain only keywords and qualified calls.
-    [body] = await column(connection, without)
-    words = re.sub(r"'[^']*'|\boutbox\.\w+\((TG_RELID)?\)|[,;]|\bHINT =", " ", body).split()
-    keywords = "BEGIN END IF THEN RETURN NULL PERFORM EXCEPTION WHEN OTHERS RAISE WARNING SQLERRM USING"
-    assert set(words) == set(keywords.split())
+    assert await value(connection, without) == 0
 
 
 async def test_producer_cannot_hijack_routing_with_a_temporary_table(
