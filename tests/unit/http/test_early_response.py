@@ -1,5 +1,7 @@
-"""A response is used even if the receiver sends it before reading the request and then resets the connection."""
+"""Responses that arrive before the receiver has read the request."""
 
+import asyncio
+import os
 import socket
 import struct
 import threading
@@ -7,10 +9,10 @@ import threading
 import pytest
 
 from relay.http.sender import Sender
-from relay.model.delivery import Response
+from relay.model.delivery import ErrorClass, RequestError, Response
 from relay.model.destination import Destination, Tls
 from tests.support.certificate_authority import CertificateAuthority
-from tests.support.receiver import HEADERS, OK, threaded_server
+from tests.support.receiver import HEADERS, OK, Connection, raw_receiver, threaded_server
 
 TIMES = 50  # the race would lose about half of the responses, and nearly all of them with TLS
 LONG = bytes(2**20)
@@ -70,3 +72,65 @@ async def test_data_received_before_a_request_is_not_treated_as_its_response(
         result = await sender.send(destination, HEADERS, b"{}")
     assert isinstance(result, Response)
     assert result.status == 200
+
+
+@pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
+@pytest.mark.parametrize(
+    "response",
+    [OK, b"HTTP/1.1 202 Accepted\r\nConnection: close\r\nContent-Length: 20000\r\n\r\n" + bytes(20_000)],
+    ids=["empty", "long"],
+)
+async def test_receiver_that_acknowledges_before_reading_gets_the_whole_body(
+    sender: Sender, authority: CertificateAuthority, response: bytes, *, secured: bool
+) -> None:
+    async def acknowledge_first(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(response)
+        received.set_result(await asyncio.gather(connection.reader.readexactly(len(body)), return_exceptions=True))
+
+    body, received = os.urandom(2**20), asyncio.get_running_loop().create_future()
+    tls = authority.server("localhost") if secured else None
+    async with raw_receiver(acknowledge_first, tls=tls, buffer_bytes=16_384) as receiver:
+        url = f"http{'s' if secured else ''}://localhost:{receiver.port}/"
+        result = await sender.send(receiver.destination(url=url, tls=Tls(ca_file=authority.file)), HEADERS, body)
+        is_intact = await received == [body]
+    assert isinstance(result, Response)
+    assert is_intact
+
+
+async def test_early_success_counts_if_the_receiver_closes_without_reading(sender: Sender) -> None:
+    def accept_unread(connection: socket.socket) -> None:
+        head(connection)
+        connection.sendall(OK)
+
+    with threaded_server(accept_unread) as port:
+        result = await sender.send(Destination("early", f"http://localhost:{port}/"), HEADERS, LONG)
+    assert isinstance(result, Response)
+    assert result.status == 200
+
+
+async def test_early_success_does_not_count_if_the_upload_times_out(sender: Sender, start_clock) -> None:
+    async def acknowledge_and_stall(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(OK)
+        start_clock()
+        await ended.wait()
+
+    ended = asyncio.Event()
+    async with raw_receiver(acknowledge_and_stall, buffer_bytes=4096) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, LONG)
+        ended.set()
+    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.2 s while sending the request")
+
+
+async def test_endless_early_success_is_not_read_until_the_deadline(sender: Sender) -> None:
+    async def stream(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        for _ in range(1000):
+            await connection.write(bytes(65_536))
+
+    async with raw_receiver(stream, buffer_bytes=4096) as receiver:
+        result = await sender.send(receiver.destination(), HEADERS, LONG)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), 30)
+    assert isinstance(result, Response)
