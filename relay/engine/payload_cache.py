@@ -21,6 +21,8 @@ SMALL_PAYLOAD_BYTES = 4_096
 # A payload may be evicted once it has been unused for this long. Each eviction doubles the time, up to the maximum,
 # because only a receiver that is still reading causes a reload.
 _STALL_S, _MAX_STALL_S = 0.1, 0.8
+# A job that waits longer for a hold is released, because a claimed job no longer obeys a pause or a rate limit.
+_MAX_HOLD_WAIT_S = 1.0
 
 
 class PayloadCache:
@@ -71,13 +73,15 @@ class PayloadCache:
     async def begin_hold(self, name: str, payload: CachedPayload) -> int:
         """Waits until a destination may pin another payload for a whole request, and returns the bytes granted.
 
-        Beyond its first payload, a destination gets half of what the others have left, so it cannot fill the cache.
+        A destination gets half of what the others have left, and always leaves room for another payload of this size.
+        Raises TimeoutError if there is no room soon.
         """
         limit = self.size - self.max_batch_bytes - 2 * payload.size
-        while self._held[name] and self._held[name] + self._held.total() > limit:
-            payload.has_waited = True
-            self._hold_ended.clear()
-            await self._hold_ended.wait()
+        async with asyncio.timeout(_MAX_HOLD_WAIT_S):
+            while self._held and self._held[name] + self._held.total() > limit:
+                payload.has_waited = True
+                self._hold_ended.clear()
+                await self._hold_ended.wait()
         self._held[name] += payload.size
         return payload.size
 

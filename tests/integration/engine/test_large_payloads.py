@@ -253,21 +253,47 @@ async def test_receiver_that_drops_an_upload_after_a_reload_fails_the_attempt(st
     assert await outcome(attempt) == ("pending", True)
 
 
-async def test_hung_httpx_destination_keeps_its_payload_but_leaves_room_for_others(stage):
-    *hung, healthy = [await stage.claim(name) for name in "aaaab"]
+@pytest.mark.parametrize(("names", "holding"), [("aaaa", 1), ("acde", 2)])
+async def test_hung_httpx_destinations_keep_their_payloads_but_leave_room_for_others(stage, names, holding):
+    *hung, healthy = [await stage.claim(name) for name in names + "b"]
     attempts = [stage.deliver(job, auth=HttpxAuth()) for job in hung]
-    *_, first = await stage.requests.get()
+    writers = [(await stage.requests.get())[2] for _ in range(holding)]
     attempts.append(stage.deliver(healthy))
     head, reader, writer = await stage.requests.get()
 
     assert (int(header(head, b"relay-sequence")), await read_body(head, reader)) == (healthy.id, PAYLOAD.encode())
-    assert stage.cache.in_use == len(PAYLOAD)
+    assert stage.cache.in_use == holding * len(PAYLOAD)
+
+    await asyncio.wait(attempts[holding:-1])
+    for each in writer, *writers:
+        each.transport.abort()
+    await asyncio.wait(attempts)
+
+
+async def test_httpx_job_is_released_if_its_destination_keeps_too_much_memory(stage):
+    first, second = await stage.claim(), await stage.claim()
+    hung = stage.deliver(first, auth=HttpxAuth())
+    *_, writer = await stage.requests.get()
+
+    assert await asyncio.wait_for(outcome(stage.deliver(second, auth=HttpxAuth())), 20) == ("pending", False)
 
     writer.transport.abort()
-    first.transport.abort()
-    for _ in hung[1:]:
-        (await stage.requests.get())[2].transport.abort()
-    await asyncio.wait(attempts)
+    await hung
+
+
+async def test_job_is_released_if_its_destination_is_paused_while_it_waits_for_memory(stage, connection):
+    job = await stage.claim()
+    assert stage.cache.try_reserve(3 * MIB)
+    attempt = stage.deliver(job, deadline_s=1)
+    await eventually(lambda: job.payload.has_waited, "the load")
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'maintenance')"
+        " ON CONFLICT (name) DO UPDATE SET paused_at = now(), paused_why = 'maintenance'"
+    )
+    stage.cache.release(3 * MIB)
+
+    assert await outcome(attempt) == ("pending", False)
+    assert stage.requests.empty()
 
 
 async def test_destinations_take_turns_to_load(stage):
