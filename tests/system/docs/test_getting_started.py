@@ -81,7 +81,7 @@ async def terminal(folder: Path) -> AsyncIterator[Terminal]:
         assert shell.stdin is not None
         shell.stdin.close()
         os.killpg(shell.pid, signal.SIGTERM)
-        await shell.wait()
+        await shell.communicate()
 
 
 @pytest.mark.parametrize("port", [POSTGRES_PORT, pytest.param(RECEIVER_PORT, marks=pytest.mark.long)])
