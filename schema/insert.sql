@@ -29,7 +29,7 @@
 --
 --   size       the payload's size in bytes; null in the fast path unless the row is typical
 --   drawn      the last id that this session obtained from the sequence
---   keeps_id   whether the row is a restored or copied job, or has an explicit id
+--   keeps_id   whether the row has an explicit id, as a restored job does
 --   nested     whether another job was inserted while this row's values were computed
 --   queued     the entity key whose check is queued, '*' for all entities, or empty
 --   chosen     the first relay-only column that has a non-default value
@@ -130,13 +130,6 @@ BEGIN
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
                 keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
-                IF NEW.created_at <> now() THEN
-                    -- An ORM may set `created_at` for a new job, whereas a copy also has its original's schedule.
-                    keeps_id := keeps_id OR NEW.run_at < now() OR NEW.scheduled_at IS NOT NULL;
-                    IF keeps_id IS NOT TRUE THEN
-                        PERFORM set_config('outbox.sets_created_at', 'on', true);
-                    END IF;
-                END IF;
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

@@ -89,13 +89,9 @@ BEGIN
     END IF;
 
     WITH newer AS (
-        -- `created_at` rules out jobs that this transaction has only restored, copied or updated, unless the producer
-        -- sets that column itself. Another transaction can have the same start time, so `xmin` decides: it is this
-        -- transaction's id, or a later id that is in progress, which is a savepoint's.
+        -- An own job's `xmin` is this transaction's id, or a later id that is in progress, which is a savepoint's.
         SELECT j.id, j.entity_key COLLATE "C" AS entity, j.destination COLLATE "C" AS destination,
-               CASE WHEN j.created_at <> now() AND current_setting('outbox.sets_created_at', true) IS DISTINCT FROM 'on'
-                         THEN false
-                    WHEN j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
+               CASE WHEN j.claims > 0 OR age(j.xmin) > age(own.id::xid) THEN false
                     WHEN j.xmin = own.id::xid THEN true
                     ELSE pg_xact_status((own.id::text::bigint + age(own.id::xid) - age(j.xmin))::text::xid8)
                          = 'in progress' END AS is_own
@@ -114,6 +110,18 @@ BEGIN
              GROUP BY l.entity, l.lane
             HAVING min(l.id) FILTER (WHERE l.is_own) < max(l.id) FILTER (WHERE NOT l.is_own)) o;
     IF ids IS NULL THEN
+        RETURN false;
+    END IF;
+
+    -- A transaction that has neither written nor locked an application's row has no row in common with the other one.
+    -- It may have copied a row that has changed since, so its jobs must stay first.
+    PERFORM FROM pg_lock_status() l
+      WHERE l.pid = pg_backend_pid() AND l.mode <> 'AccessShareLock'
+        AND (SELECT c.relkind IN ('r', 'p', 'f') AND c.relnamespace <> 'outbox'::regnamespace
+               FROM pg_class c
+              WHERE c.oid = l.relation)
+      LIMIT 1;
+    IF NOT FOUND THEN
         RETURN false;
     END IF;
 
@@ -302,13 +310,6 @@ BEGIN
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
                 keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
-                IF NEW.created_at <> now() THEN
-                    -- An ORM may set `created_at` for a new job, whereas a copy also has its original's schedule.
-                    keeps_id := keeps_id OR NEW.run_at < now() OR NEW.scheduled_at IS NOT NULL;
-                    IF keeps_id IS NOT TRUE THEN
-                        PERFORM set_config('outbox.sets_created_at', 'on', true);
-                    END IF;
-                END IF;
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

@@ -174,13 +174,6 @@ BEGIN
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
                 keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
-                IF NEW.created_at <> now() THEN
-                    -- An ORM may set `created_at` for a new job, whereas a copy also has its original's schedule.
-                    keeps_id := keeps_id OR NEW.run_at < now() OR NEW.scheduled_at IS NOT NULL;
-                    IF keeps_id IS NOT TRUE THEN
-                        PERFORM set_config('outbox.sets_created_at', 'on', true);
-                    END IF;
-                END IF;
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

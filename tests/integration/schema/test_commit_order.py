@@ -24,6 +24,7 @@ CREATE TABLE notes (id serial PRIMARY KEY);
 ALTER SEQUENCE notes_id_seq RESTART 700;
 GRANT ALL ON orders, notes, notes_id_seq TO outbox_producer;
 """
+WRITE = "UPDATE orders SET status = 'paid'"
 IMMEDIATE = "SET CONSTRAINTS ALL IMMEDIATE"
 # A step of the slow transaction, at which another transaction commits the job "first".
 OVERTAKEN = "overtaken"
@@ -56,8 +57,8 @@ async def slow(copy, owner):  # noqa: ARG001
         yield connection
 
 
-async def commit(slow, owner, *steps):
-    for step in steps:
+async def commit(slow, owner, *steps, first=WRITE):
+    for step in first, *steps:
         await (owner.execute(job("first")) if step == OVERTAKEN else slow.execute(step.encode()))
     await slow.commit()
 
@@ -76,6 +77,10 @@ HISTORIES = {
     "with options": [job("last", priority="0", max_attempts="3", run_at="now() + interval '1 h'"), OVERTAKEN],
     "with the ORM's creation time": [job("last", created_at="now() - interval '0.1 s'"), OVERTAKEN],
     "with the ORM's creation time and NULL": [job("last", created_at="clock_timestamp()", run_at="NULL"), OVERTAKEN],
+    "with the ORM's creation and due times": [
+        job("last", created_at="clock_timestamp()", run_at="now() - interval '1 s'"),
+        OVERTAKEN,
+    ],
     "open savepoint": ["SAVEPOINT s", LAST, OVERTAKEN],
     "released savepoint": ["SAVEPOINT s", LAST, "RELEASE s", OVERTAKEN],
     "after a rolled back job": ["SAVEPOINT s", job("gone"), "ROLLBACK TO s", LAST, OVERTAKEN],
@@ -104,6 +109,24 @@ async def test_jobs_of_one_transaction_keep_their_order(slow, owner):
     assert (await lane(owner), slow.warnings) == (["first", "1", "2", "3"], [])
 
 
+async def test_job_with_the_orms_timestamps_does_not_overtake_its_own_transaction(copy, owner):
+    async with await psycopg.AsyncConnection.connect(copy) as slow:
+        stamped = job("2", created_at="clock_timestamp()", run_at="now() - interval '1 s'")
+        await commit(slow, owner, job("1"), "SAVEPOINT s", stamped)
+    assert await lane(owner) == ["1", "2"]
+
+
+@pytest.mark.parametrize("read", ["SELECT FROM orders", "SELECT nextval('notes_id_seq')"])
+async def test_job_of_a_transaction_that_only_reads_stays_before_a_newer_change(slow, owner, read):
+    await commit(slow, owner, job("old copy"), OVERTAKEN, first=read)
+    assert await lane(owner) == ["old copy", "first"]
+
+
+async def test_locking_a_row_after_the_insert_counts_as_writing_it(slow, owner):
+    await commit(slow, owner, OVERTAKEN, "SELECT FROM orders FOR NO KEY UPDATE", first=LAST)
+    assert await lane(owner) == ["first", "last"]
+
+
 async def test_copy_is_checked(slow, owner):
     async with slow.cursor().copy("COPY outbox.job (topic, entity_key, payload) FROM STDIN") as copy:
         for label, entity in ("other", "b"), ("1", "a"), ("2", "a"):
@@ -122,14 +145,14 @@ async def test_job_that_was_already_delivered_counts_as_overtaking(slow, owner):
     await slow.execute(LAST)
     await owner.execute(job("first"))
     await owner.execute("UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()")
-    await slow.commit()
+    await commit(slow, owner)
     assert await lane(owner) == ["first", "last"]
 
 
 async def test_job_with_the_same_creation_time_is_not_taken_for_the_transactions_own(slow, owner):
     await slow.execute(LAST)
     first = await insert(owner, entity_key="a", payload='"first"', created_at=await value(slow, "SELECT now()"))
-    await slow.commit()
+    await commit(slow, owner)
     assert (await lane(owner), await value(owner, EXISTS, first)) == (["first", "last"], True)
 
 
@@ -160,7 +183,7 @@ async def test_timer_overtakes_a_transaction_that_has_locked_the_row(slow, owner
 
 async def test_prepared_transaction_is_checked_when_it_is_prepared(copy, owner):
     async with connected(copy) as slow:
-        await slow.execute(f"BEGIN; {LAST}")
+        await slow.execute(f"BEGIN; {WRITE}; {LAST}")
         await owner.execute(job("first"))
         await slow.execute("PREPARE TRANSACTION 'commit order'")
     await owner.execute("COMMIT PREPARED 'commit order'")
@@ -185,7 +208,7 @@ async def test_check_runs_after_the_applications_deferred_trigger_has_written_th
 async def test_unrouted_jobs_are_in_commit_order_once_they_are_routed(slow, owner):
     await slow.execute(job("1") + ";" + job("2", topic="invoice.sent"))
     await owner.execute(job("first", topic="invoice.sent"))
-    await slow.commit()
+    await commit(slow, owner)
     await owner.execute("UPDATE outbox.destination SET topics = '{*}'")
     await owner.execute("SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))")
     assert await lane(owner) == ["first", "1", "2"]
@@ -213,7 +236,7 @@ async def test_id_is_kept_if_the_newer_job_is_in_another_lane(slow, owner, other
     await slow.execute(job("other", "c"))
     returned = await insert(slow, entity_key="a")
     await owner.execute(other)
-    await slow.commit()
+    await commit(slow, owner)
     assert await value(owner, EXISTS, returned)
 
 
@@ -227,7 +250,7 @@ async def test_uncommitted_newer_job_neither_changes_an_id_nor_delays_the_commit
     returned = await insert(slow, entity_key="a")
     async with await psycopg.AsyncConnection.connect(copy) as other:
         await other.execute(job("later"))
-        await slow.commit()
+        await commit(slow, owner)
     assert await value(owner, EXISTS, returned)
 
 
@@ -235,14 +258,14 @@ async def test_uncommitted_newer_job_neither_changes_an_id_nor_delays_the_commit
     "load",
     [
         job("loaded", created_at="now() - interval '1 day'", run_at="now() - interval '1 day'"),
-        job("loaded", id="-5").replace("VALUES", "OVERRIDING SYSTEM VALUE VALUES"),
-        "SET LOCAL session_replication_role = replica; " + job("loaded"),
+        f"{WRITE}; " + job("loaded", id="-5").replace("VALUES", "OVERRIDING SYSTEM VALUE VALUES"),
+        f"{WRITE}; SET LOCAL session_replication_role = replica; " + job("loaded"),
     ],
     ids=["older row", "explicit id", "replica role"],
 )
 async def test_loaded_job_keeps_its_id(copy, owner, load):
     async with await psycopg.AsyncConnection.connect(copy) as loader:
-        await commit(loader, owner, load, job("other", "b"), OVERTAKEN)
+        await commit(loader, owner, job("other", "b"), OVERTAKEN, first=load)
     assert await lane(owner) == ["loaded", "first"]
 
 
