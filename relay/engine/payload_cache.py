@@ -21,7 +21,7 @@ SMALL_PAYLOAD_BYTES = 4_096
 # A payload may be evicted once it has been unused for this long. Each eviction doubles the time, up to the maximum,
 # because only a receiver that is still reading causes a reload.
 _STALL_S, _MAX_STALL_S = 0.1, 0.8
-# A job that waits longer for a hold is released, because a claimed job no longer obeys a pause or a rate limit.
+# A job waits only briefly for a hold, because a claimed job no longer obeys a pause, a cancellation or a rate limit.
 _MAX_HOLD_WAIT_S = 1.0
 
 
@@ -71,17 +71,20 @@ class PayloadCache:
         self.in_use -= size
 
     async def begin_hold(self, name: str, payload: CachedPayload) -> int:
-        """Waits until a destination may pin another payload for a whole request, and returns the bytes granted.
+        """Lets a destination pin a payload for a whole request. Returns the bytes granted, or 0 if there is no room.
 
         A destination gets half of what the others have left, and always leaves room for another payload of this size.
-        Raises TimeoutError if there is no room soon.
+        Only a destination that holds nothing waits for room, so that it gets a turn among the others.
         """
         limit = self.size - self.max_batch_bytes - 2 * payload.size
-        async with asyncio.timeout(_MAX_HOLD_WAIT_S):
-            while self._held and self._held[name] + self._held.total() > limit:
-                payload.has_waited = True
-                self._hold_ended.clear()
-                await self._hold_ended.wait()
+        try:
+            async with asyncio.timeout(0 if self._held[name] else _MAX_HOLD_WAIT_S):
+                while self._held and self._held[name] + self._held.total() > limit:
+                    payload.has_waited = True
+                    self._hold_ended.clear()
+                    await self._hold_ended.wait()
+        except TimeoutError:
+            return 0
         self._held[name] += payload.size
         return payload.size
 

@@ -6,6 +6,7 @@ import json
 import random
 import socket
 import sys
+import time
 
 import pytest
 
@@ -275,7 +276,14 @@ async def test_httpx_job_is_released_if_its_destination_keeps_too_much_memory(st
     hung = stage.deliver(first, auth=HttpxAuth())
     *_, writer = await stage.requests.get()
 
-    assert await asyncio.wait_for(outcome(stage.deliver(second, auth=HttpxAuth())), 20) == ("pending", False)
+    queue = DestinationQueue(Destination("a", "http://127.0.0.1/"))
+    queue.start(first, 0.0)
+    result = await asyncio.wait_for(stage.deliver(queue.start(second, 0.0), auth=HttpxAuth()), 20)
+    settlement = queue.finish(second, result, 0.0, 0.5)
+
+    assert (settlement.status, settlement.counts_as_attempt) == ("pending", False)
+    assert queue.capacity(0.0).jobs == 0
+    assert build_state(queue, "", 0.0, 0.0).short_of is None
 
     writer.transport.abort()
     await hung
@@ -294,6 +302,15 @@ async def test_job_is_released_if_its_destination_is_paused_while_it_waits_for_m
 
     assert await outcome(attempt) == ("pending", False)
     assert stage.requests.empty()
+
+
+async def test_job_that_is_filtered_out_after_loading_uses_no_rate_token(stage):
+    job, queue = await stage.claim(), DestinationQueue(Destination("a", "http://127.0.0.1/", rate_per_s=1))
+    now_s = time.monotonic() + 1
+    result = await stage.deliver(queue.start(job, now_s), filter=parse_filter({"path": "$.kind", "eq": "small"}))
+
+    assert queue.finish(job, result, now_s, 0.5).status == "discarded"
+    assert queue.capacity(now_s).jobs == 1
 
 
 async def test_destinations_take_turns_to_load(stage):
