@@ -143,9 +143,13 @@ BEGIN
     END IF;
 
     -- A new id would violate such a key, possibly in a deferred check that cannot be caught, or clear the reference.
+    -- The key is found through its triggers, because `confrelid` has no index.
     IF EXISTS (SELECT
-                 FROM pg_constraint k
-                WHERE k.confrelid = 'outbox.job'::regclass AND k.confupdtype <> 'c') THEN
+                 FROM pg_trigger t
+                WHERE t.tgrelid = 'outbox.job'::regclass
+                  AND (SELECT k.confrelid = t.tgrelid AND k.confupdtype <> 'c'
+                         FROM pg_constraint k
+                        WHERE k.oid = t.tgconstraint)) THEN
         RAISE 'a foreign key without ON UPDATE CASCADE references outbox.job';
     END IF;
     SET CONSTRAINTS outbox.renumbering_read_lastval, outbox.renumbering_run DEFERRED;

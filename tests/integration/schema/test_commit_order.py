@@ -349,7 +349,10 @@ async def test_failed_renumbering_keeps_all_ids_and_warns(slow, owner):
 
 async def test_plans_cached_on_an_empty_outbox_scan_no_table(copy, owner):
     """Every transaction is overtaken, so that all statements of the check run often enough to get generic plans."""
-    scans = "SELECT sum(seq_scan) FROM pg_stat_xact_user_tables WHERE relname IN ('job', 'order_check', 'renumbering')"
+    scans = (
+        "SELECT sum(seq_scan) FROM pg_stat_xact_all_tables"
+        " WHERE relname IN ('job', 'order_check', 'renumbering', 'pg_constraint', 'pg_trigger')"
+    )
     await owner.execute("VACUUM ANALYZE")
     async with await psycopg.AsyncConnection.connect(copy) as slow:
         for _ in range(8):
