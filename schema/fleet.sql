@@ -222,7 +222,7 @@ COMMENT ON COLUMN outbox.visit.findings IS
 -- outbox.shared_pause applies only while outbox.destination has the same `paused_at`.
 CREATE TABLE outbox.membership (
     latest      boolean NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
-    name        text    NOT NULL,
+    name        text    NOT NULL,              -- empty in an upgraded database that has not joined yet
     scopes_keys boolean NOT NULL,
     CONSTRAINT membership_pkey PRIMARY KEY (latest),
     CONSTRAINT membership_is_one_row CHECK (latest)

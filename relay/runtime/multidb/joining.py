@@ -1,7 +1,7 @@
 """Prepares a database the first time that a relay with multiple databases serves it, before any job is claimed.
 
-The database adopts the pauses that apply to all databases. If none of its jobs has been sent yet, its name also becomes
-part of their idempotency keys, so that they cannot collide with another database's keys.
+The database adopts the pauses that apply to all databases. Unless a replica has served it before, its name also
+becomes part of its jobs' idempotency keys, so that they cannot collide with another database's keys.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class Joiner:
         if membership.name != section.name:
             pauses: dict[str, Row] = {}
             await race(self._find_pauses(section.name, pauses), asyncio.sleep(_SEARCH_TIMEOUT_S))
-            joining = {"name": section.name, "scopes_keys": not membership.was_served}
+            joining = {"name": section.name, "scopes_keys": not (membership.was_served or membership.has_replica)}
             rows = as_jsonb([{"name": p.name, "why": p.why, "until": p.until} for p in pauses.values()])
             async with database.transaction() as transaction:
                 if await transaction.fetch("membership_write", joining) and pauses:

@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.configuration import database_settings
 from tests.support.installation import Installation
+from tests.support.repository import ROOT
 from tests.support.schema.rows import connected
 
 INSERT = "INSERT INTO outbox.job (destination, topic, idempotency_key, payload) VALUES ('shop', 't', %s, '{}')"
@@ -36,6 +37,40 @@ async def test_new_databases_send_distinct_keys_and_an_existing_database_keeps_i
     await installation.succeed(*RUN)
     keys = sorted(each.key for each in receiver.arrivals)
     assert keys == [UUID, "earlier", "later-north", "paid", "paid-north", "paid-south"]
+
+
+async def test_database_keeps_plain_keys_if_a_replica_that_has_not_joined_it_is_connected(
+    installation: Installation, several, receiver
+) -> None:
+    dsns = several("north")
+    configure(installation, receiver, dsns)
+    async with connected(dsns["north"]) as connection:
+        await connection.execute(
+            "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
+        )
+    await insert(dsns["north"], "paid")
+    await installation.succeed(*RUN)
+    assert [each.key for each in receiver.arrivals] == ["paid"]
+
+
+@pytest.mark.parametrize(("visited", "key"), [(True, "paid"), (False, "paid-north")], ids=["sleeping", "unused"])
+async def test_database_keeps_plain_keys_if_a_replica_served_it_before_the_migration(
+    installation: Installation, several, receiver, *, visited: bool, key: str
+) -> None:
+    dsns = several("north")
+    configure(installation, receiver, dsns)
+    async with connected(dsns["north"]) as connection:
+        await connection.execute("DROP TABLE outbox.membership, outbox.shared_pause")
+        await connection.execute("INSERT INTO outbox.destination (name) VALUES ('shop')")
+        if visited:
+            await connection.execute(
+                "INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints) "
+                "VALUES ('r', '1', 3600, '{shop}', false)"
+            )
+        await connection.execute((ROOT / "schema/migrations/0089_membership.sql").read_bytes())
+    await insert(dsns["north"], "paid")
+    await installation.succeed(*RUN)
+    assert [each.key for each in receiver.arrivals] == [key]
 
 
 @pytest.mark.parametrize(("only", "sent"), [((), 0), (("--database", "north"), 1)], ids=["all", "one"])
