@@ -1,4 +1,4 @@
-"""Adds a replica's topics to one database's registry, once at startup and once after each reload that changes them."""
+"""Writes a replica's topics and URLs to one database's registry, at startup and after each reload that changes them."""
 
 import contextlib
 import logging
@@ -9,7 +9,7 @@ from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
 from relay.database.connection.session import Session
 from relay.model.destination import Destination
-from relay.operator.destinations.reused_names import find_reused, sort_out_old_jobs
+from relay.operator.destinations.reused_names import find_changed_urls, find_reused, record_urls, sort_out_old_jobs
 from relay.operator.destinations.subscribing import find_missing, subscribe
 from relay.operator.subscriptions.store import SUBSCRIPTIONS, StoredSubscription, parse_subscriptions
 from relay.runtime.process import Process
@@ -22,23 +22,27 @@ class Subscriber:
     def __init__(self, process: Process) -> None:
         self._process = process
         self._subscribed: object = None
+        self._has_changed_urls = False
         # The registry as of the last check, until `apply` has looked for reused names in it.
         self._unsorted: dict[str, StoredSubscription] = {}
-        #: Whether the last check found a topic to add. A sleeping database must then wake.
+        #: Whether the last check found a topic to add or a URL to record. A sleeping database must then wake.
         self.has_work = False
 
     async def check(self, database: Database | Session) -> None:
         """Updates `has_work`. Takes no lock, and runs no query once the current topics are subscribed."""
         wanted = self._process.wanted_topics, self._process.settings.registry.generation
-        if wanted == self._subscribed or self._process.settings is self._process.outdated_settings:
+        destinations = list(self._process.destinations.values())
+        current = wanted, {each.name: each.url for each in destinations}
+        if current == self._subscribed or self._process.settings is self._process.outdated_settings:
             self.has_work = False
             return
         [rows] = await database.transact(SUBSCRIPTIONS)
         stored = parse_subscriptions(rows)
         self._unsorted = {name: each for name, each in stored.items() if each.retired}
         missing = find_missing(stored, *wanted)
-        self.has_work = any(not stored[name].is_backfilling for name in missing)
-        self._subscribed = None if missing else wanted
+        self._has_changed_urls = bool(find_changed_urls(destinations, stored, wanted[1]))
+        self.has_work = self._has_changed_urls or any(not stored[name].is_backfilling for name in missing)
+        self._subscribed = None if missing or self.has_work else current
 
     async def apply(self, database: Database) -> None:
         """Adds the missing topics. Raises one of CONFLICT_ERRORS if the registry is locked."""
@@ -48,6 +52,8 @@ class Subscriber:
         if not self.has_work:
             return
         process, settings = self._process, self._process.settings
+        if self._has_changed_urls:
+            await record_urls(database, process.destinations.values(), settings.registry.generation)
         policy = process.endpoint_policy and apply_synced_keys(process.endpoint_policy, settings.endpoints)
         added = await subscribe(
             database,

@@ -9,7 +9,12 @@ from dataclasses import dataclass
 
 from relay.database.connection.pool import Database
 from relay.model.destination import Destination
-from relay.operator.subscriptions.store import StoredSubscription
+from relay.operator.subscriptions.store import (
+    SUBSCRIPTIONS,
+    StoredSubscription,
+    parse_subscriptions,
+    sync_state_statement,
+)
 from relay.rules.matching.subscriptions import hash_url
 from relay.text.counts import pluralize
 
@@ -45,6 +50,29 @@ def find_reused(destinations: Iterable[Destination], stored: Mapping[str, Stored
         and each.retired
         and each.url_hash not in {None, hash_url(destination)}
     ]
+
+
+def find_changed_urls(
+    destinations: Iterable[Destination], stored: Mapping[str, StoredSubscription], generation: int
+) -> dict[str, str]:
+    """Returns the URL hashes of the registered destinations that are stored with another URL."""
+    return {
+        destination.name: url_hash
+        for destination in destinations
+        if (each := stored.get(destination.name))
+        and not each.retired
+        and each.generation <= generation
+        and each.url_hash not in {None, url_hash := hash_url(destination)}
+    }
+
+
+async def record_urls(database: Database, destinations: Iterable[Destination], generation: int) -> None:
+    """Stores a replica's URLs, which change without a sync. Raises one of CONFLICT_ERRORS if the registry is locked."""
+    async with database.transaction(wait_for_locks=False) as transaction:
+        await transaction.fetch("registry_lock", {})
+        stored = parse_subscriptions(await transaction.fetch(*SUBSCRIPTIONS))
+        changed = find_changed_urls(destinations, stored, generation)
+        await transaction.fetch(*sync_state_statement({name: stored[name].subscription for name in changed}, changed))
 
 
 async def sort_out_old_jobs(

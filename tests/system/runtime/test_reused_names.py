@@ -1,11 +1,12 @@
 """A receiver that reuses a retired destination's name gets the earlier jobs only if an operator asks for that."""
 
 import json
+from signal import SIGHUP
 
 import pytest
 
 from tests.support.installation import Installation
-from tests.support.queries import Connection, column
+from tests.support.queries import Connection, column, until
 
 INSERT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('t', %s, to_json(%s::text))"
 RUN = ("run", "--migrate", "--until-idle")
@@ -60,6 +61,35 @@ async def test_reload_before_the_sync_does_not_send_the_earlier_jobs(
     configure("/new")
     await installation.latest["one"].event("configuration_read")
     assert await column(connection, "SELECT id FROM outbox.job WHERE destination = 'vendor' OR claims > 0") == []
+
+
+@pytest.mark.parametrize(("path", "jobs"), [("/new", 3), ("/old", 0)])
+async def test_backlog_belongs_to_the_url_that_a_replica_used_without_a_sync(
+    installation: Installation, connection: Connection, receiver, configure, path: str, jobs: int
+) -> None:
+    await connection.execute("UPDATE outbox.destination SET retired_at = NULL")
+    await installation.succeed("pause", "vendor")
+    configure("/new")
+    await installation.succeed("run", "--until-idle")
+    await connection.execute("UPDATE outbox.destination SET retired_at = now()")
+    await installation.succeed("resume", "vendor")
+    configure(path)
+    await installation.succeed(*RUN)
+    assert len(receiver.arrivals) == jobs
+
+
+@pytest.mark.usefixtures("configure")
+async def test_running_replica_records_its_url_again_after_an_outdated_replica_has_started(
+    installation: Installation, connection: Connection, receiver
+) -> None:
+    await connection.execute("UPDATE outbox.destination SET retired_at = NULL")
+    replica = await installation.start()
+    [own] = await column(connection, "SELECT url_hash FROM outbox.sync_state")
+    await connection.execute("UPDATE outbox.sync_state SET url_hash = 'other'")
+    # A reload starts the comparison that otherwise runs every minute.
+    installation.configure({"vendor": {"url": receiver.url("/old"), "topics": ["t"], "deadline_s": 7}})
+    replica.signal(SIGHUP)
+    await until(connection, "SELECT url_hash = %s FROM outbox.sync_state", own)
 
 
 async def test_operator_can_send_the_earlier_jobs_to_the_new_receiver(
