@@ -117,10 +117,7 @@ def _timers(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     late_s = facts.age_s(facts.next_timer_at)
     if status.is_served and late_s >= destination_rules.LATE_S + max(facts.visited_every_s.values(), default=0.0):
         cause = f"a timer has been due for {format_duration(late_s)} but has not fired"
-        remedy = (
-            "upgrade the replicas if they are older than 1.9; otherwise end the transaction that holds a lock on the "
-            "first timer in `relay timer list`"
-        )
+        remedy = "end the transaction that holds a lock on the first timer in `relay timer list`"
         yield make_finding("timers_overdue", "timers", cause, remedy, facts.next_timer_at)
     if facts.timer_failed_at:
         cause = f"timers could not fire, the first with the topic {facts.timer_topic} ({facts.timer_error})"

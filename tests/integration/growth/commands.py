@@ -1,6 +1,5 @@
 """Growth test cases for CLI commands. The filter cases are generated from each command's options."""
 
-import re
 import shlex
 from collections.abc import Iterator
 
@@ -8,7 +7,6 @@ import click
 
 from relay.cli.main import main
 from tests.integration.growth.cases import Case, GrowthLimit, filter_values
-from tests.support.repository import ROOT
 
 BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
@@ -63,14 +61,6 @@ def _filtered(line: str, *, of_entity: GrowthLimit = BOUNDED, but: str = "") -> 
 
 def _lines(whole: GrowthLimit, *lines: str, story: str = "", code: int = 0) -> list[Case]:
     return [Case("command", line, whole, story, code=code) for line in lines]
-
-
-def _build_optional_indexes(outbox) -> None:
-    """Builds the optional indexes with the statements from the documentation."""
-    for statement in re.findall(
-        r"CREATE INDEX CONCURRENTLY .*?;", (ROOT / "docs/operate/jobs.md").read_text(), re.DOTALL
-    ):
-        outbox.connection.execute(statement)
 
 
 def _add_archive(outbox) -> None:
@@ -206,9 +196,9 @@ CHANGES = [
         "migrate",
         story="many jobs",
     ),
-    Case("command", "job list --entity one", story="optional indexes", script=_build_optional_indexes),
     *_lines(
         BOUNDED,
+        "job list --entity one",
         "job list --status dead --entity one",
         "dead list --entity one",
         "dead groups --entity one",
@@ -216,7 +206,7 @@ CHANGES = [
         "dead discard --entity one --yes",
         "job erase --why asked --entity one --discard --dry-run",
         "replay --destination billing --entity one --since 1d --dry-run",
-        story="optional indexes",
+        story="one entity",
     ),
     Case("command", "backfill archive --from search --since 1d", STEPS, "backfill", code=130, **_COPYING),
     *_lines(STEPS, "backfill archive --abort", story="backfill"),
