@@ -8,6 +8,8 @@ from encodings.aliases import aliases
 from relay.model.delivery import Response
 from relay.rules.outcomes.redact import redact
 
+#: UTF-16 and ISO-2022-JP can be valid UTF-8, but have NUL bytes and these escape sequences. ANSI colors do not match.
+FOREIGN_BYTES = re.compile(rb"\0|\x1b(?:\$|\(I)")
 _CHARSET = re.compile(r""";\s*charset\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECASE | re.ASCII)
 # Allowlist of codecs, because the charset name comes from the receiver. Python has codecs that are not charsets, and it
 # caches every name that is looked up.
@@ -33,10 +35,8 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
     redactions = tuple(redactions)
     # Redact before decoding as well as after, because decoding with the wrong charset would disguise credentials.
     body = redact(response.body, redactions)
-    codec = header_codec(response.headers.get("content-type", ""))
-    # Servers often declare a default charset although the body is UTF-8. Text in another charset is rarely valid UTF-8,
-    # so a body that is valid UTF-8 is not converted.
-    if codec is None or (b"\0" not in body and _try_decode(body, "utf_8") is not None):
+    codec = header_codec(response)
+    if codec == "utf_8" or is_utf_8(body, is_complete=False):
         return body
     if codec.startswith("utf_") and body != response.body:  # redaction inserted text in another encoding
         return body
@@ -44,18 +44,26 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
     return body if text is None else redact(text.encode(), redactions)
 
 
-def header_codec(content_type: str) -> str | None:
-    """Returns the codec for the charset in a Content-Type header, or None if it is missing or unsupported."""
-    match = _CHARSET.search(content_type)
+def is_utf_8(body: bytes, *, is_complete: bool) -> bool:
+    """Whether to read a body as UTF-8, whatever its declared charset.
+
+    Servers often declare a default charset although the body is UTF-8. Text in another charset is rarely valid UTF-8.
+    """
+    return not FOREIGN_BYTES.search(body) and _try_decode(body, "utf_8", is_complete=is_complete) is not None
+
+
+def header_codec(response: Response) -> str:
+    """Returns the codec for the charset in Content-Type, or "utf_8" if the charset is missing or unsupported."""
+    match = _CHARSET.search(response.headers.get("content-type", ""))
     name = match[1].lower().replace("-", "_") if match else ""
     name = _WEB_NAMES.get(name) or aliases.get(name, name)
     name = _SUPERSETS.get(name, name)
-    return name if _ALLOWED_CODECS.fullmatch(name) else None
+    return name if _ALLOWED_CODECS.fullmatch(name) else "utf_8"
 
 
-def _try_decode(body: bytes, codec: str) -> str | None:
-    """Decodes `body`, dropping a truncated final character. Returns None if the bytes are invalid in this codec."""
+def _try_decode(body: bytes, codec: str, *, is_complete: bool = False) -> str | None:
+    """Decodes `body`, or returns None if it is invalid. An incomplete body may end inside a character."""
     try:
-        return codecs.getincrementaldecoder(codec)().decode(body)
+        return codecs.getincrementaldecoder(codec)().decode(body, final=is_complete)
     except UnicodeError, LookupError, OSError:  # importing a codec on first use needs a file descriptor
         return None

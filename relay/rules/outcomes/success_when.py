@@ -17,12 +17,14 @@ from relay.model.filter import (
 )
 from relay.rules.matching.filter_syntax import BODILESS_STATUSES
 from relay.rules.matching.filters import UNREADABLE, matches_predicate, parse_payload, possible_results
-from relay.rules.outcomes.response_body import header_codec
+from relay.rules.outcomes.response_body import FOREIGN_BYTES, header_codec, is_utf_8
 
 
 class _Body(NamedTuple):
     raw: bytes
     text: str
+    #: The body in its declared charset. A short word in that charset can also be valid UTF-8.
+    declared_text: str
     document: object
     is_intact: bool
 
@@ -46,14 +48,15 @@ def find_check(status: int, destination: Destination, template: RequestTemplate)
 def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | None:
     if isinstance(response.full_body, BodyCheckError):
         return response.full_body
-    raw, codec = response.full_body, header_codec(response.headers.get("content-type", "")) or "utf-8"
+    raw, codec = response.full_body, header_codec(response)
     try:
-        text = raw.decode(codec, "replace")
+        declared_text = raw.decode(codec, "replace")
     except LookupError, OSError:  # importing a codec on first use needs a file descriptor
         return BodyCheckError.NOT_TEXT
-    # NUL and ESC are what UTF-16 and ISO-2022-JP look like in another charset.
-    is_intact = text == raw.decode(codec, "ignore") and "\0" not in text and "\x1b" not in text
-    body = _Body(raw, text, parse_payload(text.strip("\ufeff\0").encode()), is_intact)
+    codec = "utf_8" if is_utf_8(raw, is_complete=True) else codec
+    text = raw.decode(codec, "replace")
+    is_intact = text == raw.decode(codec, "ignore") and not FOREIGN_BYTES.search(text.encode())
+    body = _Body(raw, text, declared_text, parse_payload(text.strip("\ufeff\0").encode()), is_intact)
     results = possible_results(check.predicate, lambda condition: _condition_results(condition, body))
     if results == {True}:
         return None
@@ -76,10 +79,12 @@ def _condition_results(condition: Condition, body: _Body) -> set[bool]:
     operands = _string_operands(condition)
     # A wrong charset or byte order can hide an operand that the raw body contains.
     raw = body.raw.replace(b"\0", b"")
-    is_hidden = any(each not in body.text and each.encode(errors="replace") in raw for each in operands)
+    missing = [each for each in operands if each not in body.text]
+    is_hidden = any(each in body.declared_text or each.encode(errors="replace") in raw for each in missing)
     is_reliable = body.is_intact and not is_hidden
     if isinstance(condition, Contains):
-        return {True} if matches_predicate(condition, body.text) else {False, not is_reliable}
+        is_found = any(matches_predicate(condition, text) for text in (body.text, body.declared_text))
+        return {True} if is_found else {False, not is_reliable}
     # A body that parses as JSON has intact ASCII characters.
     if body.document is not UNREADABLE and (is_reliable or all(map(str.isascii, operands))):
         return {matches_predicate(condition, body.document)}

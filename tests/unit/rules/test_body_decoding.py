@@ -31,6 +31,10 @@ def check_error(check, body, charset=""):
         ("\ufffd", "reçu", "utf-8", "UTF-8"),
         ("", "reçu", "utf-32-le", "UTF-32LE"),
         ("\ufeff", "受付", "utf-16-be", "UTF-16"),
+        ("", "reçu", "utf-8", "ISO-8859-1"),
+        ("", "“с успехом”", "utf-8", "ISO-8859-1"),
+        ("", "成功", "utf-8", "us-ascii"),
+        ("\x1b[32m\x1b(B\x1b[m", "deployed", "utf-8", "utf-8"),
     ],
 )
 def test_contains_finds_text_in_utf_8_or_the_declared_charset(start, word, codec, charset):
@@ -49,7 +53,6 @@ def test_only_a_positive_contains_passes_on_a_damaged_body(body):
     ("word", "body", "charset"),
     [
         ("ошибка", "ошибка".encode() + b"\xd0", "ISO-8859-1"),
-        ("ошибка", "ошибка".encode(), "ISO-8859-1"),
         ("ошибка", (PROLOG % "windows-1251" + "ошибка").encode("cp1251"), ""),
         ("ошибка", "ошибка".encode("utf-16"), ""),
         ("失敗", (PROLOG % "ISO-2022-JP" + "失敗").encode("iso2022_jp"), ""),
@@ -57,6 +60,24 @@ def test_only_a_positive_contains_passes_on_a_damaged_body(body):
 )
 def test_wrong_charset_does_not_hide_a_non_ascii_error(word, body, charset):
     assert check_error({"not": {"contains": word}}, body, charset) is BodyCheckError.NOT_TEXT
+
+
+@pytest.mark.parametrize(
+    ("word", "codec"), [("失效", "gbk"), ("ошибка", "utf-16le"), ("失敗", "utf-16le"), ("refusé", "latin1")]
+)
+def test_text_in_the_declared_charset_is_found_even_if_it_resembles_utf_8(word, codec):
+    assert check_error({"contains": word}, word.encode(codec), codec) is None
+    assert check_error({"not": {"contains": word}}, word.encode(codec), codec) is BodyCheckError.MISMATCH
+
+
+def test_json_error_in_the_declared_charset_does_not_pass_if_it_resembles_utf_8():
+    body = '{"status": "失效"}'.encode("gbk")
+    assert check_error({"not": {"path": "$.status", "eq": "失效"}}, body, "gbk") is not None
+
+
+@pytest.mark.parametrize(("codec", "charset"), [("utf-8-sig", "latin1"), ("utf-8", "us-ascii"), ("utf-8", "utf-16")])
+def test_utf_8_json_is_parsed_despite_a_wrong_charset(codec, charset):
+    assert check_error({"path": "$.état", "eq": "reçu"}, '{"état": "reçu"}'.encode(codec), charset) is None
 
 
 @pytest.mark.parametrize("charset", ["punycode", "idna", "utf-7", "unicode_escape", "zlib", "cp037", "a\0b", "\ud800"])

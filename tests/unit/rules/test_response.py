@@ -21,6 +21,7 @@ def kept(body: bytes, charset: str, *withheld: str) -> bytes:
         ("Ada’s 5 €", "cp1252", '"iso-8859-1"; level=1'),
         ("Ошибка", "cp1251", "windows-1251"),
         ("エラー", "shift_jis", "Shift_JIS"),
+        ("エラー", "iso2022_jp", "ISO-2022-JP"),
         ("错误", "gbk", "gb2312"),
         ("Größe", "utf-16", "utf-16"),
         ("size", "utf-16-be", "UTF-16BE"),
