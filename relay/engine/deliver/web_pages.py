@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 from relay.model.delivery import Job, Response
-from relay.rules.outcomes.web_page import is_login_page, match_web_page
+from relay.rules.outcomes.web_page import is_login_page, match_web_page, may_be_cut_off_page
 from relay.telemetry import event
 from relay.telemetry.counters import Counters, JobCounters
 
@@ -19,16 +19,18 @@ _LOG_INTERVAL_S = 300.0
 def record_success(counters: Counters, known: set[str], job: Job, response: Response, started_s: float) -> None:
     """Records whether the 2xx that delivered `job` is a web page. `started_s` is the request's monotonic start time.
 
-    Adds a configured destination to `known` (see `SuccessHistory`), unless the response is a login page. This runs for
-    every delivery, so the common path avoids function calls such as `get` and `max`.
+    Adds a configured destination to `known` (see `SuccessHistory`), unless the response may be a login page. This runs
+    for every delivery, so the common path avoids function calls such as `get` and `max`.
     """
     is_endpoint = job.destination not in counters.by_destination
     counts = counters.endpoints if is_endpoint else counters.by_destination[job.destination]
     if response.body and match_web_page(response.body):
         _record_page(counts, job, response, started_s, is_endpoint=is_endpoint)
-        if is_login_page(response):
+        if response.is_cut_off or is_login_page(response):
             return
         counts.has_other_page = True
+    elif response.is_cut_off and may_be_cut_off_page(response):
+        return
     elif started_s > counts.last_plain_success_s:
         counts.last_plain_success_s = started_s
     if not is_endpoint and job.destination not in known:

@@ -13,6 +13,7 @@ A destination can use the `httpx` setting instead of `auth`; see `httpx_flow.py`
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 
 from relay.errors import ConfigError
 from relay.http.auth.authenticator import AUTHORIZATION_PLACEHOLDER, Authenticator, Headers, Post, Request
@@ -24,7 +25,7 @@ from relay.http.httpx_transport import ClientTransport
 from relay.http.resources.body import read_body
 from relay.http.resources.cpu_wait import CpuWait
 from relay.identity.aws import Signer
-from relay.model.delivery import RequestError, RequestResult, Response
+from relay.model.delivery import RequestError, RequestResult
 from relay.model.destination import AwsIdentity, Destination, HttpxAuth, Identity, OAuth2, StaticAuth
 from relay.rules.outcomes.redact import MIN_CREDENTIAL_LENGTH
 from relay.rules.requests.aws_signing import canonical_target, signed_headers
@@ -147,9 +148,7 @@ class _RenewingAuthenticator:
                 return result
             redactions += _secrets_to_redact(added)
             if not self._cache.should_retry(credential, result.status, is_repeat=is_repeat):
-                return Response(
-                    result.status, result.headers, result.body, redactions, full_body=result.full_body, page=result.page
-                )
+                return replace(result, redactions=redactions)
             is_repeat = True
 
     async def _wait_for_credential(self, until_s: float, wait: CpuWait) -> str | Signer | RequestError:

@@ -26,29 +26,9 @@ class FullBodyReader(ResponseReader):
         super().__init__(MAX_FULL_BODY_BYTES + 1)
         self._kept_body_bytes = body_bytes
 
-    def reset(self) -> None:
-        """Prepares for the response to a new request."""
-        super().reset()
-        self._body_error: BodyCheckError | None = BodyCheckError.INCOMPLETE
-
-    def on_message_complete(self) -> None:
-        """Marks the body as complete."""
-        super().on_message_complete()
-        self._body_error = None
-
     def response_at_deadline(self) -> Response:
         """Returns the response with `full_body` set to a timeout error."""
-        self._body_error = BodyCheckError.TIMED_OUT
-        return self.response()
-
-    def response_at_close(self) -> Response:
-        """Returns the response after the receiver has closed the connection.
-
-        Without Content-Length or Transfer-Encoding, closing marks the end of the body (RFC 9112, section 6.3).
-        """
-        if "content-length" not in self._headers and "transfer-encoding" not in self._headers:
-            self._body_error = None
-        return self.response()
+        return replace(self.response(), full_body=BodyCheckError.TIMED_OUT)
 
     def response(self) -> Response:
         """Returns the response, with `full_body` set to the complete body or to the reason why it is unavailable."""
@@ -61,8 +41,8 @@ class FullBodyReader(ResponseReader):
     def _full_body(self) -> bytes | BodyCheckError:
         if len(self._body) > MAX_FULL_BODY_BYTES or self._read_bytes > self._read_limit:
             return BodyCheckError.TOO_LARGE
-        if self._body_error:
-            return self._body_error
+        if not self._has_whole_body:
+            return BodyCheckError.INCOMPLETE
         return _decompress(self._body, self._headers.get("content-encoding", ""))
 
 

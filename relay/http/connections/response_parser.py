@@ -68,6 +68,7 @@ class ResponseReader:
         self._interim_responses = 0
         self._in_final_response = False
         self._complete = False
+        self._has_whole_body = False
         self._headers: dict[str, str] = {}
         self._repeated: dict[str, list[str]] | None = None
         self._head_bytes = 0
@@ -108,16 +109,21 @@ class ResponseReader:
         """Returns the response with the part of the body read so far. The headers must be complete."""
         encoding = self._headers.get("content-encoding", "")
         body = _decode_body(self._body, encoding, self._body_bytes) if encoding else self._body
-        if self._is_long_page:
-            return Response(self.status, self._headers, body[: self._body_bytes], (), self._repeated, page=self._body)
-        return Response(self.status, self._headers, body, (), self._repeated)
+        body, page = (body[: self._body_bytes], self._body) if self._is_long_page else (body, b"")
+        is_cut_off = not self._has_whole_body and len(self._body) < self._body_limit
+        return Response(self.status, self._headers, body, (), self._repeated, page=page, is_cut_off=is_cut_off)
 
     def response_at_deadline(self) -> Response:
         """Returns the response when the deadline passes before its body has ended."""
         return self.response()
 
     def response_at_close(self) -> Response:
-        """Returns the response when the receiver closes the connection without an error."""
+        """Returns the response when the receiver closes the connection without an error.
+
+        Without Content-Length or Transfer-Encoding, closing marks the end of the body (RFC 9112, section 6.3).
+        """
+        if "content-length" not in self._headers and "transfer-encoding" not in self._headers:
+            self._has_whole_body = True
         return self.response()
 
     def _skip_interim(self, data: bytes) -> bytes:
@@ -200,7 +206,7 @@ class ResponseReader:
 
     def on_message_complete(self) -> None:
         """Marks the response as complete, and determines whether the connection can be reused."""
-        self._complete = True
+        self._complete = self._has_whole_body = True
         self.keep_alive = self._is_reusable()
 
 

@@ -22,6 +22,7 @@ _FATAL_ERROR = re.compile(
            | (?:\xef\xbb\xbf)?\s*+ (?:(?:Warning|Notice|Deprecated):\ .*?\n)? (?:Fatal|Parse)\ error:\  )""",
     re.DOTALL | re.VERBOSE,
 )
+_KEPT_BODY_BYTES = 4096  # the size limit of `Response.body`
 
 #: Returns a match if a body starts like a web page. It runs for every successful response, so it is a bound method
 #: rather than a wrapper function.
@@ -39,6 +40,11 @@ def is_login_page(response: Response) -> bool:
     return bool(match_web_page(response.body) and _PASSWORD_FIELD.search(_COMMENT.sub(b"", body)))
 
 
+def may_be_cut_off_page(response: Response) -> bool:
+    """Whether the body is cut off and could be the start of a page, so that its password field may be missing."""
+    return response.is_cut_off and response.body.lstrip(b"\xef\xbb\xbf").lstrip()[:1] in {b"", b"<"}
+
+
 def find_page_error(response: Response, destination: Destination, template: RequestTemplate) -> PageError | None:
     """Returns what suggests that a 2xx response is not a delivery, unless the destination's settings define success.
 
@@ -51,6 +57,7 @@ def find_page_error(response: Response, destination: Destination, template: Requ
         return None
     if destination.statuses.success or find_check(response.status, destination, template):
         return None
-    if is_fatal_error(body):
+    # PHP ends the message with "in FILE on line N", but a long message or stack trace may not have been read that far.
+    if is_fatal_error(body) and (b" on line " in body or response.is_cut_off or len(body) >= _KEPT_BODY_BYTES):
         return PageError.FATAL_ERROR
     return PageError.LOGIN_PAGE if is_login_page(response) else None

@@ -59,10 +59,24 @@ async def test_receiver_that_always_returns_a_page_with_a_password_field_keeps_w
     assert len(receiver.arrivals) == 4
 
 
+@pytest.mark.parametrize("start", [b"", b"<!doctype html><p>Saved."], ids=["no body", "partial page"])
+@modes("single", "endpoint")
+async def test_page_that_is_cut_off_before_its_password_field_is_not_another_success(mode, receiver, connection, start):
+    async def cut_off(arrival):
+        arrival.transport.write(b"HTTP/1.1 200 OK\r\nContent-Length: 500\r\n\r\n" + start)
+        arrival.transport.close()
+        return web.Response()
+
+    await mode.configure("shop")
+    await deliver_with_new_replica(mode, cut_off, receiver)
+    await deliver_with_new_replica(mode, login_page, receiver)
+    assert await rows(connection, "SELECT detail FROM outbox.attempt") == []
+
+
 @modes("single")
 async def test_php_fatal_error_fails_the_first_attempt(mode, receiver, connection):
     async def crash(_arrival):
-        return web.Response(text="<br />\n<b>Fatal error</b>:  Uncaught Error")
+        return web.Response(text="<br />\n<b>Fatal error</b>:  Uncaught Error in <b>a.php</b> on line <b>2</b>")
 
     await mode.configure("shop", retry=SLOW_RETRIES)
     receiver.responder = crash

@@ -39,6 +39,15 @@ def test_only_delivered_2xx_responses_are_counted_as_html_or_non_html_successes(
     assert (counts.web_pages, counts.last_plain_success_s < 0) == (0, True)
 
 
+@pytest.mark.parametrize(
+    ("body", "expected"), [(b"", set()), (b"\xef\xbb\xbf\n<!doc", set()), (b"<html>", set()), (b"OK", {"shop"})]
+)
+def test_cut_off_body_is_another_success_only_if_it_cannot_be_the_start_of_a_page(body, expected):
+    known = set()
+    record_success(Counters(["shop"]), known, JOB, Response(200, {}, body, is_cut_off=True), 1.0)
+    assert known == expected
+
+
 def test_late_non_html_response_to_an_earlier_request_does_not_supersede_an_html_response():
     tally = Counters(["shop"])
     record_success(tally, set(), JOB, PAGE, 2.0)

@@ -110,6 +110,22 @@ def test_status_and_headers_are_kept_if_the_body_is_malformed(status: int, rest:
     assert not reader.keep_alive
 
 
+@pytest.mark.parametrize(
+    ("rest", "is_cut_off"),
+    [
+        (b"Content-Length: 2\r\n\r\nok", False),
+        (b"Content-Length: 3\r\n\r\nok", True),
+        (b"Transfer-Encoding: chunked\r\n\r\n2\r\nok\r\nzz\r\n", True),
+        (b"\r\nok", False),
+        pytest.param(b"Content-Length: 9000\r\n\r\n" + b"x" * MAX_BODY_BYTES, False, id="size limit"),
+    ],
+)
+def test_body_is_cut_off_if_the_receiver_ends_it_early(rest: bytes, *, is_cut_off: bool) -> None:
+    reader = ResponseReader()
+    reader.feed(b"HTTP/1.1 200 OK\r\n" + rest)
+    assert reader.response_at_close().is_cut_off is is_cut_off
+
+
 def test_spaces_around_a_header_value_are_removed() -> None:
     response = read(ResponseReader(), [b"HTTP/1.1 200 OK\r\nX:\t a b \t\r\nContent-Length: 0 \r\n\r\n"])
     assert response == Response(200, {"x": "a b", "content-length": "0"}, b"")

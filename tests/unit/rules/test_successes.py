@@ -81,18 +81,22 @@ def test_receiver_text_quoted_in_an_error_detail_does_not_influence_the_advice()
 
 SHOP = Destination("shop", "https://shop.example/")
 LOGIN = b'<!doctype html><form><INPUT name="p"\n type = password></form>'
+LOCATION = b" in <b>/app/a.php</b> on line <b>2</b><br />\n"
 
 
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
-        (b"<br />\n<b>Fatal error</b>:  Uncaught Error: Call to undefined function", PageError.FATAL_ERROR),
-        (b"<br />\n<b>Warning</b>:  require(a.php)<br />\n<br />\n<b>Fatal error</b>:  Un", PageError.FATAL_ERROR),
-        (b"received<br />\n<b>Parse error</b>:  syntax error", PageError.FATAL_ERROR),
-        (b"\nFatal error: Uncaught Error", PageError.FATAL_ERROR),
-        (b"\nWarning: require(a.php) on line 2\n\nFatal error: Uncaught Error", PageError.FATAL_ERROR),
-        (b"<br />\n<b>Deprecated</b>:  strlen(): Passing null<br />\nOK", None),
-        (rb'{"stored": "Fatal error: of a customer <br />\n<b>Fatal error</b>: too"}', None),
+        (b"<br />\n<b>Fatal error</b>:  Uncaught Error" + LOCATION, PageError.FATAL_ERROR),
+        (b"<br />\n<b>Warning</b>:  a<br />\n<br />\n<b>Fatal error</b>:  Un" + LOCATION, PageError.FATAL_ERROR),
+        (b"received<br />\n<b>Parse error</b>:  syntax error" + LOCATION, PageError.FATAL_ERROR),
+        (b"\nFatal error: Uncaught Error\nStack trace:\n  thrown in a.php on line 2", PageError.FATAL_ERROR),
+        (b"\nWarning: require(a.php)\n\nFatal error: Uncaught Error in a.php on line 2", PageError.FATAL_ERROR),
+        pytest.param(b"\nFatal error: Uncaught Error: ".ljust(4096, b"x"), PageError.FATAL_ERROR, id="long message"),
+        (b"Parse error: ticket created", None),
+        (b"<html>Saved report: <br />\n<b>Fatal error</b>: x</html>", None),
+        (b"<br />\n<b>Deprecated</b>:  strlen(): Passing null" + LOCATION + b"OK", None),
+        (rb'{"stored": "Fatal error: of a customer <br />\n<b>Fatal error</b>: in a.php on line 2"}', None),
         (LOGIN, PageError.LOGIN_PAGE),
         (b'<html><!-- <input type="password"> --><p>ok', None),
         (b'{"stored": "<form><input type=password></form>"}', None),
@@ -101,6 +105,11 @@ LOGIN = b'<!doctype html><form><INPUT name="p"\n type = password></form>'
 )
 def test_fatal_errors_and_login_pages_are_recognized(body, expected):
     assert find_page_error(Response(200, {}, body), SHOP, DEFAULT_TEMPLATE) is expected
+
+
+def test_fatal_error_that_is_cut_off_before_its_line_number_is_recognized():
+    response = Response(200, {}, b"\nFatal error: Uncaught", is_cut_off=True)
+    assert find_page_error(response, SHOP, DEFAULT_TEMPLATE) is PageError.FATAL_ERROR
 
 
 @pytest.mark.parametrize(
