@@ -73,7 +73,7 @@ class Limits:
 def parse(text: str, limits: Limits) -> Document:
     """Parses a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
     yaml = YAML(typ="safe", pure=True)
-    yaml.Scanner, yaml.Resolver = _TabScanner, _UntaggedResolver
+    yaml.Scanner, yaml.Resolver = _SpecScanner, _UntaggedResolver
     composer = _LimitedComposer(yaml, limits)  # registers itself with `yaml`
     try:
         root = yaml.compose(text)
@@ -94,10 +94,23 @@ def line_at(text: str, index: int) -> int:
     return len(LINE_BREAK.findall(text, 0, index)) + 1
 
 
-class _TabScanner(Scanner):
-    """Accepts a tab after a colon or a value, as YAML does. ruamel.yaml accepts tabs only in brackets and braces."""
+class _SpecScanner(Scanner):
+    """Accepts whitespace that is valid YAML, but that ruamel.yaml rejects."""
+
+    def scan_block_scalar_indentation(self) -> Any:
+        """Accepts a block of text whose first line has only spaces, and fewer than the text's indentation."""
+        breaks, indent, end_mark = [], 0, self.reader.get_mark()
+        while self.reader.peek() in " \r\n\x85\u2028\u2029":
+            if self.reader.peek() == " ":
+                self.reader.forward()
+                indent = max(indent, self.reader.column)
+            else:
+                breaks.append(self.scan_line_break())
+                end_mark = self.reader.get_mark()
+        return breaks, indent, end_mark
 
     def scan_to_next_token(self) -> None:
+        """Accepts a tab after a colon or a value, and not only in brackets and braces."""
         super().scan_to_next_token()
         while self.reader.peek() == "\t" and not self.allow_simple_key:  # where a key may start, a tab is indentation
             self.reader.forward()

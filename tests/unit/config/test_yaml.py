@@ -210,6 +210,12 @@ def test_tab_after_a_colon_or_value_is_accepted(loaded: Load, line):
     assert loaded(f"log:\n  {line}\n  format: json").log.level == "debug"
 
 
+@pytest.mark.parametrize("blank", ["  \n", "\n   \n", " \r\n  \r\n"])
+def test_block_of_text_may_start_with_a_line_of_spaces(loaded: Load, blank):
+    text = f"endpoints:\n  keys: [{{env: K}}]\n  topics:\n    a.b:\n      description: >\n{blank}        Paid.\n"
+    assert "Paid." in loaded(text.encode(), K="QUJD" * 10 + "QUI=").endpoints.topics["a.b"].description
+
+
 def test_parsing_stops_at_the_limit_on_values(refused: LoadErrors, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(yaml_file, "MAX_NODES", 10)
     assert refused("- a\n" * 20 + "- @invalid") == ["relay.yaml:10: more than 20 levels or 10 values"]
