@@ -31,8 +31,8 @@ async def ping_job(context: click.Context, *, destination: str, wait_s: float) -
     the running replicas and needs none of the destination's secrets. Exits with code 1 if the job is not delivered in
     time. An unfinished job stays in the outbox.
 
-    The database user must be able to insert and read jobs, as the schema owner can. With multiple databases, the
-    command uses the first database unless you pass --database.
+    The database user needs outbox_producer, and outbox_relay or outbox_reader. With multiple databases, the command
+    uses the first database unless you pass --database.
 
     \b
     Example: relay ping-job billing

@@ -62,9 +62,10 @@ async def test_job_is_inserted_in_strict_mode(several, relay: Relay) -> None:
     assert query(dsn, JOBS) == [("billing", "relay.ping", "{}")]
 
 
-async def test_user_without_the_insert_privilege_gets_an_error(relay: Relay, database: str) -> None:
+async def test_user_without_the_insert_privilege_is_told_the_missing_role(relay: Relay, database: str) -> None:
     result = await relay(*NOW, RELAY_DATABASE_DSN=make_conninfo(database, options="-c role=outbox_relay"))
     assert (result.code, "permission denied for table job" in result.err) == (3, True), result.err
+    assert re.findall(r"outbox_\w+", result.err) == ["outbox_producer"]
 
 
 @pytest.mark.parametrize(("chosen", "expected"), [([], "north"), (["--database", "south"], "south")])
