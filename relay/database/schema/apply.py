@@ -1,6 +1,7 @@
 """Applies migrations in order, and retries each migration if it times out on a lock."""
 
 import asyncio
+import contextlib
 import functools
 import random
 from collections.abc import Awaitable, Callable, Collection
@@ -35,16 +36,27 @@ _MAX_IDS_SHOWN = 20
 
 
 async def apply_all(
-    worker: MigrationConnection, missing: list[Migration], report: Callable[[str], None], *, one_login: bool
+    worker: MigrationConnection,
+    missing: list[Migration],
+    report: Callable[[str], None],
+    *,
+    one_login: bool,
+    is_new: bool,
 ) -> None:
-    """Applies the migrations as the outbox owner, so that new objects get that owner and its default privileges."""
+    """Applies the migrations as the outbox owner, so that new objects get that owner and its default privileges.
+
+    A new outbox is created in one transaction, because the next run would mistake a partial one for an upgrade.
+    """
     [(owner,)] = await worker.fetch("set_owner_setting")
-    async with worker.transaction(role=owner) as connection:
-        await connection.execute(CREATE_MIGRATION_TABLE)
-    for migration in missing:
-        files = with_correction(migration, missing)
-        change = functools.partial(_apply, worker, owner, files, report, one_login=one_login)
-        await retry_on_lock_timeout(worker, migration.name, change, *required_locks(files))
+    async with worker.transaction(role=owner) if is_new else contextlib.nullcontext():
+        async with worker.transaction(role=owner) as connection:
+            await connection.execute(CREATE_MIGRATION_TABLE)
+        for migration in missing:
+            files = with_correction(migration, missing)
+            change = functools.partial(_apply, worker, owner, files, report, one_login=one_login)
+            await retry_on_lock_timeout(worker, migration.name, change, *required_locks(files))
+        if is_new:
+            await connection.execute(b";\n".join([SQL["compression_enable"], SQL["stamp_new_outbox"]]))
     first, last = missing[0].name, missing[-1].name
     report(f"applied {first}" if first == last else f"applied {first} to {last} ({len(missing)} migrations)")
     if missing[0].version > 1 and any(m.name == CORRECTIONS_MIGRATION for m in missing):

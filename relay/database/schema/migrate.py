@@ -52,7 +52,6 @@ from relay.database.schema.roles import (
     report_direct_grants,
     should_omit_roles,
 )
-from relay.database.schema.storage import set_compression
 from relay.database.schema.upgrade import CREATE_SCHEMA
 from relay.database.statements import SQL
 from relay.errors import DatabaseUnavailableError, SchemaError
@@ -125,22 +124,9 @@ async def migrate(
                 worker.locks_each_transaction = True
                 return await upgrade()
             async with _migration_lock(lock_holder, worker, connect_timeout_s):
-                async with worker.transaction() as connection:
-                    is_new = not (await preflight(connection)).tables
-                applied = await upgrade()
-                # A partial schema lacks some of the columns that the statement changes.
-                if is_new and migrations == known_migrations():
-                    await set_compression(worker, enabled=True)
-                    await _stamp_new_outbox(worker)
-                return applied
+                return await upgrade()
     report("nothing to do")
     return []
-
-
-async def _stamp_new_outbox(worker: MigrationConnection) -> None:
-    [(owner,)] = await worker.fetch("set_owner_setting")
-    async with worker.transaction(role=owner) as connection:
-        await connection.execute(SQL["stamp_new_outbox"])
 
 
 class _NothingToDoError(Exception):
@@ -250,7 +236,9 @@ async def _upgrade(
     if unrecorded:
         await record_as_applied(worker, unrecorded, report_change)
     if missing:
-        await apply_all(worker, missing, report_change, one_login=one_login)
+        # A partial schema lacks some of the columns that compression changes.
+        is_new = not state.tables and migrations == known_migrations()
+        await apply_all(worker, missing, report_change, one_login=one_login, is_new=is_new)
     await _repair(worker, report_change, add_roles=one_login and bool(roles))
     if migrations == known_migrations():
         await build_entity_indexes(worker, report_change, warn, has_migrated=bool(missing))

@@ -30,6 +30,7 @@ BEGIN
 END $$;
 CREATE EVENT TRIGGER stall ON ddl_command_end EXECUTE FUNCTION public.stall()
 """
+IS_COMPRESSED = "SELECT attstorage = 'x' FROM pg_attribute WHERE attrelid = 'outbox.job'::regclass AND attname = 'body'"
 SLEEPING = "SELECT count(*) = %s FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'"
 
 
@@ -89,17 +90,18 @@ async def test_concurrent_replicas_set_up_an_empty_database_once_and_deliver(
     assert len(installation.logged("sync_finished", endpoints_changed=True)) == 1
 
 
-async def test_sigterm_rolls_back_the_current_migration_and_the_next_start_continues(
+async def test_sigterm_rolls_back_a_first_installation_and_the_next_start_completes_it(
     installation: Installation, owner: Connection
 ) -> None:
     replica = await stall_in_migration(installation, owner)
     assert await replica.stop() == 0
     # The statement must be canceled. Otherwise, it would keep its locks after the replica has exited.
     await until(owner, SLEEPING, 0)
-    assert await column(owner, "SELECT version FROM outbox.migration") == [1]
+    assert await value(owner, "SELECT to_regclass('outbox.job')") is None
     await owner.execute("DROP EVENT TRIGGER stall")
     await start(installation)
     assert await value(owner, "SELECT count(*) FROM outbox.migration") == len(known_migrations())
+    assert await value(owner, IS_COMPRESSED)
 
 
 @pytest.mark.linux
