@@ -31,7 +31,9 @@ def select_documented(entries: Iterable[str]) -> set[str]:
     pages = [page.read_text("utf-8") for pattern in _MANUAL for page in ROOT.glob(pattern)]
     # In JSON text, an escaped line break would join the `n` to the next word.
     api = json.dumps(document(multidb=True)).replace(r"\n", " ")
-    shown = set(_WORD.findall(" ".join([*pages, api])))
+    # The metrics reference links to this section for the values of the label `loop`.
+    loops = (ROOT / "ARCHITECTURE.md").read_text("utf-8").split("## Background loops")[1].split("\n## ")[0]
+    shown = set(_WORD.findall(" ".join([*pages, api, *re.findall(r"`(\w+)`", loops)])))
     return {entry for entry in entries if shown.issuperset(_observed_names(entry))}
 
 

@@ -39,6 +39,7 @@ def test_writing_the_baseline_drops_earlier_and_implied_entries(tmp_path: Path) 
         ("event relay.job.dead: {}: string", "topic"),
         ("log job_dead: field {}", "destination"),
         ("prometheus relay_breaker_state: label reason: {}", "half_open"),
+        ("prometheus relay_loop_behind_seconds: label loop: {}", "poll_recent"),
     ],
 )
 def test_observed_name_is_recorded_only_if_it_is_documented(template: str, name: str) -> None:
