@@ -66,7 +66,6 @@ $$;
 
 -- Returns when the jobs of a topic that has been unlisted `since` become dead letters, or NULL if they keep waiting.
 -- They keep waiting if the latest sync listed the topic, or if the destination has no topics and is being drained.
--- They also keep waiting while their topic is in the catalog, because a sync may have kept it for another service.
 -- A replica that lets the database sleep sees the jobs only at its next visit, so that interval is added.
 CREATE FUNCTION outbox.abandoned_at(destination text, topic text, since timestamptz) RETURNS timestamptz
     LANGUAGE plpgsql STABLE
@@ -80,7 +79,7 @@ DECLARE
                            EXCEPT
                            SELECT unnest(s.omitted_topics)
                              FROM outbox.sync_state s
-                            WHERE s.destination = abandoned_at.destination AND s.destination <> 'ep.*');
+                            WHERE s.destination = abandoned_at.destination);
     visit_s double precision := (SELECT v.every_s
                                    FROM outbox.visit v
                                   WHERE v.seen_at > now() - (2 * v.every_s + 30) * interval '1 s');

@@ -144,7 +144,7 @@ class RegistryReconciler:
 async def report_differences(database: Database, process: Process) -> None:
     """Logs where the registry differs from the configuration. Also logs if the configuration has no destination.
 
-    Topics that this replica adds are no difference. Neither are those that a sync has already reported as kept.
+    Topics that this replica adds are no difference. Neither are omitted topics, whose jobs block nothing for long.
     """
     settings, destinations = process.settings, list(process.destinations.values())
     [rows] = await database.transact(SUBSCRIPTIONS)

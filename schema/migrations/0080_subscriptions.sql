@@ -73,7 +73,7 @@ DECLARE
                            EXCEPT
                            SELECT unnest(s.omitted_topics)
                              FROM outbox.sync_state s
-                            WHERE s.destination = abandoned_at.destination AND s.destination <> 'ep.*');
+                            WHERE s.destination = abandoned_at.destination);
     visit_s double precision := (SELECT v.every_s
                                    FROM outbox.visit v
                                   WHERE v.seen_at > now() - (2 * v.every_s + 30) * interval '1 s');

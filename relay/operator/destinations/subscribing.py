@@ -11,8 +11,9 @@ from relay.operator.subscriptions.store import (
     StoredSubscription,
     parse_subscriptions,
     register_statement,
+    sync_state_statement,
 )
-from relay.rules.matching.subscriptions import find_additions
+from relay.rules.matching.subscriptions import after_adding, find_additions
 
 
 def find_missing(
@@ -48,8 +49,10 @@ async def subscribe(
         missing = find_missing(stored, configured, generation)
         added = {name: topics for name, topics in missing.items() if not stored[name].is_backfilling}
         for name, topics in added.items():
+            after = after_adding(stored[name].subscription, topics)
+            await transaction.fetch(*sync_state_statement({name: after}, {name: stored[name].url_hash}))
             if name != ALL_ENDPOINTS:
-                row = name, [*stored[name].subscription.topics, *topics], stored[name].on_dead
+                row = name, after.topics, stored[name].on_dead
                 await transaction.fetch(*register_statement([row], generation=stored[name].generation, actor=actor))
             elif current := await read_catalog(transaction):
                 new = {topic.name: topic for topic in catalog if topic.name in topics}

@@ -45,8 +45,9 @@ async def _check_catalog(database: Database, policy: EndpointPolicy, setting: Se
     differences += sorted({f"topic {topic.name}" for topic in {*policy.topics} ^ {*stored}})
     if differences:
         advice = "run `relay sync`"
-        if {topic.name for topic in stored} - {topic.name for topic in policy.topics}:
-            advice = f"if another service uses this database, add its topics to endpoints.topics first; {advice}"
+        if extra := sorted({topic.name for topic in stored} - {topic.name for topic in policy.topics}):
+            command = " --drop-topic ".join(["relay sync", *extra])
+            advice = f"if another service uses this database, add its topics to endpoints.topics; else run `{command}`"
         return "warning", f"the database differs from this configuration in {', '.join(differences)}; {advice}"
     return "ok", f"the catalog of {pluralize(len(policy.topics), 'topic')} matches the configuration"
 

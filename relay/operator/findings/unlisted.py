@@ -19,5 +19,7 @@ def unlisted_finding(
         f"deploy a configuration that lists the topic; if you removed it on purpose, run `{command}`, and its waiting "
         "jobs become dead letters"
     )
+    if code == "topic_unlisted":
+        remedy += ", or are sent if you set `topics: []`"
     finding = make_finding(code, subject, cause, remedy, facts.time_ago(max(each.waited_s for each in unlisted)))
     return replace(finding.with_size(join_names(topics)), topics=tuple(topics[:MAX_TOPICS]))

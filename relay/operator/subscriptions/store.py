@@ -44,7 +44,7 @@ def register_statement(rows: Sequence[tuple[str, Sequence[str], str]], *, genera
     return "register", {**columns, "generation": generation, "actor": actor}
 
 
-def sync_state_statement(subscriptions: Mapping[str, Subscription], url_hashes: Mapping[str, str]) -> Statement:
+def sync_state_statement(subscriptions: Mapping[str, Subscription], url_hashes: Mapping[str, str | None]) -> Statement:
     """Returns the statement that records the removed and omitted topics of these subscriptions."""
     states = [
         {

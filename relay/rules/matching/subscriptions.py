@@ -17,13 +17,21 @@ def after_sync(before: Subscription, configured: Sequence[str], kept: Collection
 
 
 def after_migrate(before: Subscription, configured: Sequence[str]) -> Subscription:
-    """Returns the subscription after a start with `--migrate`, which also restores topics that a sync removed."""
-    return after_sync(before, configured, kept=before.topics)
+    """Returns the subscription after a start with `--migrate`, which also restores topics that a sync removed.
+
+    A start without topics omits none, so that the backlog waits for the sync that drains the destination.
+    """
+    return after_sync(before, configured, kept=before.topics) if configured else before
 
 
 def find_additions(before: Subscription, configured: Sequence[str]) -> list[str]:
     """Returns the topics that any other start or a reload adds."""
     return [topic for topic in configured if topic not in before.topics and topic not in before.removed]
+
+
+def after_adding(before: Subscription, topics: Sequence[str]) -> Subscription:
+    """Returns the subscription after a start or reload adds `topics`. They count as omitted until a sync lists them."""
+    return before._replace(topics=(*before.topics, *topics), omitted=before.omitted.union(topics))
 
 
 def are_disjoint(first: Collection[str], second: Collection[str]) -> bool:

@@ -69,6 +69,14 @@ async def test_start_adds_its_topics_before_it_reports_that_it_has_started(insta
     assert new.logged("destination_differs") == []
 
 
+async def test_start_that_adds_topics_keeps_the_synced_url(installation, connection):
+    await sync(installation, OLD)
+    url_hash = "SELECT url_hash FROM outbox.sync_state WHERE destination = 'crm'"
+    synced = await value(connection, url_hash)
+    await start(installation, "new", ("run",))
+    assert await value(connection, url_hash) == synced
+
+
 @modes("single", "sleeping", without=["endpoint", "run"])
 async def test_reload_adds_its_topics(mode, connection):
     await mode.configure("crm", topics=OLD)
@@ -121,6 +129,13 @@ async def test_sync_keeps_a_catalog_topic_that_an_endpoint_receives(installation
     await connection.execute(ADD_ENDPOINT, [SECRET])
     assert "`relay sync --drop-topic order.refunded`" in await sync(installation, OLD)
     assert await column(connection, CATALOG) == NEW
+
+
+async def test_check_names_the_option_that_removes_a_kept_catalog_topic(installation, connection):
+    await sync(installation, NEW)
+    await connection.execute(ADD_ENDPOINT, [SECRET])
+    await sync(installation, OLD)
+    assert "`relay sync --drop-topic order.refunded`" in (await installation.command("check")).output
 
 
 async def test_drop_topic_removes_a_catalog_topic_that_an_endpoint_receives(installation, connection):

@@ -200,20 +200,53 @@ async def test_parked_early_try_keeps_its_planned_attempt(installation, deploy, 
     assert await rows(connection, "SELECT status, planned_at FROM outbox.job") == [("done", planned)]
 
 
-async def test_catalog_topic_that_a_sync_kept_waits_for_its_service(installation, connection, receiver):
+@pytest.mark.parametrize("is_served", [False, True], ids=["rolled back", "another service lists it"])
+async def test_catalog_topic_that_a_sync_kept_is_abandoned_unless_a_replica_lists_it(
+    installation, connection, receiver, is_served
+):
     installation.environment["ENDPOINT_KEY"] = KEY
+    installation.configure_one("other", {}, endpoints={**SECTION, "topics": {"a": {}}})
     installation.configure({}, endpoints={**SECTION, "topics": {"a": {}}})
     await installation.succeed("migrate")
     await installation.succeed("sync")
     await connection.execute("SELECT outbox.add_endpoint('acme', %s, secret => %s)", [receiver.url(), SECRET])
     installation.configure({}, endpoints={**SECTION, "topics": {"b": {}}})
     await installation.succeed("sync")
-    await insert(connection, "a", tenant="acme")
+    await insert(connection, "a", "b", tenant="acme")
     await installation.succeed(*UNTIL_IDLE)
     await connection.execute(LONG_AGO)
-    await connection.execute("UPDATE outbox.job SET run_at = now()")
+    if is_served:
+        assert await (await installation.spawn("other", (*UNTIL_IDLE, "--json"))).ended() == 0
     await installation.succeed(*UNTIL_IDLE)
-    assert await rows(connection, JOBS) == [("a", "pending", 0)]
+    assert await rows(connection, JOBS) == [("a", "done" if is_served else "dead", 1), ("b", "done", 1)]
+
+
+@pytest.mark.parametrize("synced", [["a"], []], ids=["other topics", "no topics"])
+async def test_topic_that_was_never_synced_is_abandoned_after_a_revert(installation, deploy, connection, synced):
+    deploy("one", *synced)
+    await installation.succeed("sync")
+    deploy("one", *synced, "b")
+    await installation.succeed(*UNTIL_IDLE)
+    deploy("one", *synced)
+    await insert(connection, "b")
+    await insert(connection, "a", destination="crm")
+    await installation.succeed(*UNTIL_IDLE)
+    await connection.execute(LONG_AGO)
+    await installation.succeed(*UNTIL_IDLE)
+    assert await rows(connection, JOBS) == [("b", "dead", 1), ("a", "done", 1)]
+
+
+async def test_backlog_waits_for_the_sync_after_migrate_without_topics(installation, deploy, connection):
+    deploy("one", "a")
+    await installation.succeed("sync")
+    await insert(connection, "a")
+    deploy("one")
+    await installation.succeed(*MIGRATE, "--until-idle")
+    await connection.execute(LONG_AGO)
+    await installation.succeed(*UNTIL_IDLE)
+    await installation.succeed("sync")
+    await installation.succeed(*UNTIL_IDLE)
+    assert await rows(connection, JOBS) == [("a", "done", 1)]
 
 
 async def test_backfill_copies_and_moved_jobs_wait_for_a_replica_that_lists_them(installation, connection, receiver):
