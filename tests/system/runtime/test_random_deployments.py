@@ -42,7 +42,7 @@ class Deployment:
         name, release = f"r{len(self.installation.replicas)}x", self.rng.choice([*RELEASES])
         migrates = self.mode.name != "several" and self.rng.random() < 0.5
         self.installation.configure_one(name, self.destinations(release, RELEASES[release]))
-        arguments = ["run", *["--migrate"] * migrates, *["--until-idle"] * (self.mode.name == "run")]
+        arguments = ["run", *["--migrate"] * migrates, *["--until-idle", "--json"] * (self.mode.name == "run")]
         self.running[name] = replica = await self.installation.spawn(name, arguments)
         await replica.event("replica_started")
         self.removed -= {*RELEASES[release]} if migrates else set()
