@@ -59,7 +59,7 @@ class _Removed:
 @click.command()
 @click.argument("new", metavar="NEW", shell_complete=complete_destination)
 @click.option("--from", "source", metavar="OTHER", help="Destination to copy jobs from.")
-@click.option("--force", is_flag=True, help="Copy jobs even if they will arrive out of order.")
+@click.option("--force", is_flag=True, help="Copy jobs that will arrive out of order or may be meant only for OTHER.")
 @click.option("--abort", is_flag=True, help="Abort an unfinished backfill and undo its changes.")
 @add_options(topic_option, since_option("inserted"), why_option, json_option)
 @async_command

@@ -31,6 +31,7 @@ from relay.operator.progress import ProgressCallback, no_progress
 from relay.operator.replay.backfill_merge import BackfillMerge
 from relay.operator.replay.backfill_steps import BackfillSteps
 from relay.operator.replay.replays import Replays
+from relay.operator.replay.unknown_addressing import UnknownAddressing
 from relay.replay.backfills import Backfill, list_backfills
 from relay.text.times import TimeRange
 
@@ -75,9 +76,9 @@ class Backfiller:
     ) -> Backfill:
         """Copies the past jobs of `selection.destination` to `new`, and returns the finished backfill.
 
-        Jobs are filtered by `selection.topic` and by `selection.since`, which bounds their insertion time. Two options
-        apply only if `new` is already registered: `force` allows out-of-order copies, and `retention_s` is how long the
-        delivered jobs of `new` are retained.
+        Jobs are filtered by `selection.topic` and by `selection.since`, which bounds their insertion time. `force`
+        allows out-of-order copies, and copies of jobs with unknown addressing. `retention_s` is how long the delivered
+        jobs of `new` are retained, if it is already registered.
 
         Raises RelayError if the backfill cannot start, and StoppedError if `stop` is set.
         """
@@ -106,6 +107,8 @@ class Backfiller:
                 lock = ("destination_lock", {"name": name})
                 await self._database.transact(("registry_lock", {}), lock, ("merge_start", start_parameters))
             else:
+                if not force:
+                    await self._reject_unknown_addressing(source, start_parameters)
                 await self._database.transact(("registry_lock", {}), ("backfill_start", start_parameters))
         state = await self._resumable_state(name, source)
         _reject_changed_filters(state, selection)
@@ -176,6 +179,21 @@ class Backfiller:
                 raise RelayError(
                     f"a replay of {replay.destination} is in progress; wait for it or stop it (see relay replay list)"
                 )
+
+    async def _reject_unknown_addressing(self, source: str, filters: Parameters) -> None:
+        """Raises RelayError if a producer may have addressed any of the selected jobs to the source."""
+        [[(up_to,)]] = await self._database.transact(("last_id", {}))
+        scan = {**filters, "up_to": up_to, "batch_size": _BATCH_SIZE}
+        after: int | None = 0
+        unknown, advance = UnknownAddressing(source), await self._steps.start_scan("to check addressing")
+        while after is not None:
+            self._steps.check_stop()
+            [[batch]] = await self._database.transact(("unknown_addressing", {**scan, "after": after}))
+            after = batch.last_id
+            unknown.add(batch.unknown, batch.unknown_until)
+            advance(_BATCH_SIZE)
+        if unknown.jobs:
+            raise RelayError(f"{unknown.describe()} Nothing was copied.")
 
     async def _resumable_state(self, name: str, source: str) -> Backfill:
         """Returns the destination's unfinished backfill from `source`. Raises RelayError if none can be resumed."""

@@ -24,6 +24,7 @@ from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.delivery import MAX_ID
 from relay.operator.replay.backfill_steps import BackfillSteps
+from relay.operator.replay.unknown_addressing import UnknownAddressing
 from relay.replay.backfills import Backfill
 from relay.text.counts import pluralize
 from relay.text.times import format_time
@@ -69,7 +70,7 @@ class BackfillMerge:
     async def run(self, state: Backfill, *, force: bool) -> None:
         """Runs a started merge to completion.
 
-        Raises RelayError if any copy would be sent out of order, unless `force` is true.
+        Raises RelayError if any copy would be sent out of order or has unknown addressing, unless `force` is true.
         """
         recorded_up_to = 0
         if state.phase == "check":
@@ -78,7 +79,7 @@ class BackfillMerge:
             await self._steps.wait_for_running_jobs(self._name)
             await self._record_jobs(0, recorded_up_to)
             if not force:
-                await self._reject_late_copies(recorded_up_to)
+                await self._reject_unsafe_copies(recorded_up_to)
             await self._database.transact(("merge_reserve", self._parameters))
         if state.phase in {"check", "copy"}:
             await self._steps.wait_for_transactions()
@@ -118,10 +119,13 @@ class BackfillMerge:
             [[(after,)]] = await self._database.transact(("merge_record_jobs", {**scan, "after": after}))
             advance(_BATCH_SIZE)
 
-    async def _reject_late_copies(self, up_to: int) -> None:
-        """Undoes the merge and raises RelayError if any copy would be sent after a later job of the same entity."""
+    async def _reject_unsafe_copies(self, up_to: int) -> None:
+        """Undoes the merge and raises RelayError if any copy would be late, or has unknown addressing.
+
+        `--force` allows both, so the error reports both.
+        """
         after: int | None = 0
-        jobs, entities = 0, set[str]()
+        jobs, entities, unknown = 0, set[str](), UnknownAddressing(self._source)
         advance = await self._steps.start_scan("to check ordering")
         while after is not None:
             self._steps.check_stop()
@@ -131,12 +135,20 @@ class BackfillMerge:
             advance(len(missing.scanned_ids))
             jobs += len(missing.late_ids)
             entities.update(missing.late_entities)
+            unknown.add(missing.unknown, missing.unknown_until)
         if jobs:
             await self.abort(why="past jobs would be out of order")
             raise RelayError(
                 f"{pluralize(jobs, 'past job')} of {pluralize(len(entities), 'entity', 'entities')}, such as "
                 f"{min(entities)!r}, would be out of order: {self._name} was already sent later jobs of the same "
                 "entity. Nothing was copied. --force copies all past jobs, and sends these with Relay-Redrive: true."
+                + (f" Also, {unknown.describe()}" if unknown.jobs else "")
+            )
+        if unknown.jobs:
+            await self.abort(why="past jobs may have been addressed to the source")
+            raise RelayError(
+                f"{unknown.describe()} Nothing was copied. No job would be out of order now, but --force skips that "
+                f"check too, so {self._name} must be paused from this check until then."
             )
 
     async def _copy(self) -> None:

@@ -345,6 +345,9 @@ CASES = {
     "merge_record_jobs": given("merge_record_jobs", {**MERGE, "routed_since": SCAN["after"]}),
     # Without statistics, the plan may look up the subscribers once for each of the 64 jobs.
     "merge_missing": given("merge_missing", MERGE, extra=256),
+    "unknown_addressing": given(
+        "unknown_addressing", {**MERGE, "source": "plain", "topics": ["*"], "topic": None, "since": None}
+    ),
     "copies_scan": given("copies_scan", MERGE),
     "erased_events": given("erased_events", {**MERGE, "erased_from": "plain", "before": 2**62}),
     "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),

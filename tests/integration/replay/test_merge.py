@@ -299,7 +299,7 @@ async def test_jobs_discarded_by_an_aborted_backfill_are_copied_by_a_later_merge
 ) -> None:
     with monkeypatch.context() as patched, suppress(SimulatedCrashError):
         merging.die_after(patched, 0)
-        await merging.run()
+        await merging.run(force=True)  # skips the scan that precedes the start
     await merging.insert("e1")
     assert await merging.backfiller.abort(merging.name, why=None) == 1
     await merging.sync()
@@ -339,7 +339,7 @@ async def test_last_pause_or_resume_during_a_backfill_applies_after_it_ends(
         await merging.sync()
     with monkeypatch.context() as patched, suppress(SimulatedCrashError):
         merging.die_after(patched, 0)
-        await merging.run()
+        await merging.run(force=True)  # skips the scan that precedes the start
     assert (await merging.registry.pause(merging.name, "incident", for_s=for_s)).backfilled
     if resumed:
         with pytest.raises(RelayError, match="will resume when the backfill finishes"):

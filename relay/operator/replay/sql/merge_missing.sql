@@ -6,6 +6,8 @@
 --   ids             the jobs to copy
 --   late_ids        the jobs to copy for which a later job of the same entity has already been sent
 --   late_entities   the entity keys of those late jobs
+--   unknown         the number of jobs to copy that a producer may have addressed to the source
+--   unknown_until   the latest created_at of those jobs
 --   lacking         the number of jobs that are not copied because a rule discarded them at the source
 --
 -- Two jobs belong to the same event if they have the same idempotency key, topic, entity key and created_at (the
@@ -40,7 +42,7 @@ subscribed AS MATERIALIZED (
      WHERE %(destination)s::text = ANY (outbox.subscribers(t.topic))
 ),
 selected AS MATERIALIZED (
-    SELECT f.id, f.entity_key, f.status,
+    SELECT f.id, f.entity_key, f.status, f.routed, f.created_at,
            (next.destination, next.entity_key) = (m.destination, f.entity_key) AS late
       FROM merging m
       JOIN found f ON f.destination = m.source AND f.routed IS NOT FALSE
@@ -73,4 +75,6 @@ SELECT ARRAY(SELECT f.id FROM found f ORDER BY f.id) AS scanned_ids,
        ARRAY(SELECT m.id FROM missing m) AS ids,
        ARRAY(SELECT m.id FROM missing m WHERE m.late) AS late_ids,
        ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities,
+       (SELECT count(*) FROM missing m WHERE m.routed IS NULL) AS unknown,
+       (SELECT max(m.created_at) FROM missing m WHERE m.routed IS NULL) AS unknown_until,
        (SELECT count(*) FROM selected s WHERE s.status = 'discarded') AS lacking
