@@ -41,7 +41,7 @@ CREATE TABLE outbox.backfill (
     numbered      bigint      NOT NULL DEFAULT 0,
     late          bigint      NOT NULL DEFAULT 0,
 
-    -- The number of selected jobs that were not copied because a rule had discarded them at the source.
+    -- The number of selected jobs that were not copied because they were discarded by a rule, or overtaken.
     lacking       bigint      NOT NULL DEFAULT 0,
 
     CONSTRAINT backfill_pkey PRIMARY KEY (destination)
@@ -107,7 +107,8 @@ COMMENT ON FUNCTION outbox.reserve_ids IS 'Reserves ids for the copies of a back
 -- by `run_at`, which for a timer's job is later than `scheduled_at`.
 --
 -- A job that was discarded at the source is copied only if it has a duplicate, which then supplies the content. If it
--- has no duplicate and was discarded by a rule, it is counted in `lacking`.
+-- has no duplicate and was discarded by a rule, it is counted in `lacking`. So is a job that routing placed behind a
+-- newer job (`superseded_by = 0`; see job.sql).
 CREATE FUNCTION outbox.copy_jobs(destination text, width integer) RETURNS TABLE (scanned bigint, copied bigint)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -128,7 +129,7 @@ BEGIN
     RETURN QUERY
     WITH scanned AS MATERIALIZED (
         SELECT j.id, j.destination = b.source AND j.routed IS NOT FALSE AS is_source,
-               j.status = 'discarded' AS is_discarded, j.topic,
+               (j.status = 'discarded' OR j.superseded_by = 0) IS TRUE AS is_skipped, j.status, j.topic,
                j.entity_key, j.idempotency_key, j.created_at, greatest(j.scheduled_at, j.created_at) AS due_at,
                j.discard_reason,
                CASE WHEN j.destination = b.source
@@ -174,12 +175,12 @@ BEGIN
          ORDER BY f.id, abs(t.id - f.id)
     ),
     selected AS MATERIALIZED (
-        SELECT f.id AS source_id, CASE WHEN f.is_discarded THEN m.twin_id ELSE f.id END AS id
+        SELECT f.id AS source_id, CASE WHEN f.is_skipped THEN m.twin_id ELSE f.id END AS id
           FROM found f
           LEFT JOIN matched m ON m.id = f.id
          WHERE f.is_source
            AND (m.id IS NOT NULL
-                OR ((NOT f.is_discarded OR f.discard_reason IS NOT NULL)
+                OR ((f.status <> 'discarded' OR f.discard_reason IS NOT NULL)
                     AND f.topic IN (SELECT s.topic FROM subscribed s)
                     AND (b.since IS NULL OR f.created_at >= b.since)
                     AND (b.topic IS NULL OR f.topic = b.topic

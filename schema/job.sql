@@ -77,6 +77,7 @@ CREATE TABLE outbox.job (
     -- Columns for the rules that discard a job without sending it: expiry, coalescing and filters
     -- (docs/operate/rules.md). The producer writes `expires_at`, and the relay writes the other three. If no rule is
     -- used, all four are NULL and take no space. In a delivered job, `superseded_by` is a later job that was erased.
+    -- It is 0 in a copy that `relay route` withdrew, whose id may be higher than that of a newer job.
     expires_at      timestamptz,
     discard_reason  text,
     superseded_by   bigint,

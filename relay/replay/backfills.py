@@ -12,8 +12,8 @@ class Backfill:
     """The progress of a backfill, which copies the jobs of `source` to `destination`.
 
     `cut` is true once the cutoff id is set. `lacking` counts the selected jobs that were not copied because a discard
-    rule had discarded them at the source. `pause_why` is the reason for which the destination stays paused after the
-    backfill.
+    rule had discarded them at the source, or routing had placed them behind a newer job. `pause_why` is the reason for
+    which the destination stays paused after the backfill.
 
     `phase` and `late` (the number of out-of-order copies) apply only to a merge, which is a backfill of an already
     registered destination; see `relay.operator.replay.backfill_merge`.

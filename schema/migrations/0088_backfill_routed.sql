@@ -1,4 +1,5 @@
--- Makes a backfill skip the jobs that a producer addressed to the source, and record how each copy was addressed.
+-- Makes a backfill skip the jobs that a producer addressed to the source or that routing placed behind a newer job, and
+-- record how each copy was addressed.
 --
 -- why:          a job that was meant for one receiver was copied to another
 -- locks:        none that block other sessions
@@ -25,7 +26,7 @@ BEGIN
     RETURN QUERY
     WITH scanned AS MATERIALIZED (
         SELECT j.id, j.destination = b.source AND j.routed IS NOT FALSE AS is_source,
-               j.status = 'discarded' AS is_discarded, j.topic,
+               (j.status = 'discarded' OR j.superseded_by = 0) IS TRUE AS is_skipped, j.status, j.topic,
                j.entity_key, j.idempotency_key, j.created_at, greatest(j.scheduled_at, j.created_at) AS due_at,
                j.discard_reason,
                CASE WHEN j.destination = b.source
@@ -71,12 +72,12 @@ BEGIN
          ORDER BY f.id, abs(t.id - f.id)
     ),
     selected AS MATERIALIZED (
-        SELECT f.id AS source_id, CASE WHEN f.is_discarded THEN m.twin_id ELSE f.id END AS id
+        SELECT f.id AS source_id, CASE WHEN f.is_skipped THEN m.twin_id ELSE f.id END AS id
           FROM found f
           LEFT JOIN matched m ON m.id = f.id
          WHERE f.is_source
            AND (m.id IS NOT NULL
-                OR ((NOT f.is_discarded OR f.discard_reason IS NOT NULL)
+                OR ((f.status <> 'discarded' OR f.discard_reason IS NOT NULL)
                     AND f.topic IN (SELECT s.topic FROM subscribed s)
                     AND (b.since IS NULL OR f.created_at >= b.since)
                     AND (b.topic IS NULL OR f.topic = b.topic

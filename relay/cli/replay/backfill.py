@@ -26,8 +26,8 @@ class _Copied:
     """The result of a backfill.
 
     `late` counts the copies that will be sent out of order. `lacking` counts the jobs that were not copied because the
-    source destination had discarded them as expired, superseded or filtered. If `paused_why` is set, the destination
-    stays paused for that reason.
+    source destination had discarded them as expired, superseded or filtered, or kept them as overtaken dead letters. If
+    `paused_why` is set, the destination stays paused for that reason.
     """
 
     destination: str
@@ -120,7 +120,8 @@ async def backfill(
     if copied.lacking:
         print_notice(
             f"warning: {new} will not receive {pluralize(copied.lacking, 'past job')} that {source} had discarded as "
-            f"expired, superseded or filtered; see `relay job list --destination {source} --status discarded`"
+            "expired, superseded or filtered, or that a newer job overtook during `relay route`; see "
+            f"`relay job list --destination {source} --status discarded` and `relay dead list --destination {source}`"
         )
 
 

@@ -3,20 +3,21 @@
 -- once, so its `finished_at` is not when that first happened.
 --
 -- Until `relay migrate` has built the entity indexes, lookups would scan the table, so every job counts as overtaken.
+-- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer.
 WITH candidates AS MATERIALIZED (
     SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last,
            CASE WHEN j.redrive THEN j.created_at ELSE j.finished_at END AS since,
-           NOT EXISTS (
+           j.superseded_by IS DISTINCT FROM 0 AND NOT EXISTS (
                \ir missing_entity_indexes.sql
-           ) AS is_indexed
+           ) AS can_compare
       FROM outbox.job j
      WHERE j.id = ANY (%(ids)s::bigint[])
        AND (j.status IN ('dead', 'discarded') AND NOT j.holds_lane AND j.destination IS NOT NULL
             AND j.entity_key IS NOT NULL) IS TRUE
 ),
 arrivals AS (
-    SELECT * FROM candidates c WHERE c.is_indexed
+    SELECT * FROM candidates c WHERE c.can_compare
 )
-SELECT c.id FROM candidates c WHERE NOT c.is_indexed
+SELECT c.id FROM candidates c WHERE NOT c.can_compare
  UNION ALL
 \ir overtaken.sql

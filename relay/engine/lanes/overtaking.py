@@ -69,10 +69,11 @@ async def guard_order(database: Database) -> AsyncIterator[OrderGuard]:
     with contextlib.suppress(*CONFLICT_ERRORS, LaneContentionError):
         if overtaken := await _release(database, guard.lanes):
             ids = [job_id for lane in overtaken for job_id in lane.ids]
+            copy_ids = [job_id for lane in overtaken for job_id in lane.ids if job_id > lane.after_id]
             async with locking.lock(
                 database, {(lane.destination, lane.entity_key) for lane in overtaken}
             ) as transaction:
-                withdrawn = await transaction.fetch("withdraw_arrivals", {"ids": ids})
+                withdrawn = await transaction.fetch("withdraw_arrivals", {"ids": ids, "copy_ids": copy_ids})
             guard.overtaken = {row.id for row in withdrawn}
 
 

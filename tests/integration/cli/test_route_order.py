@@ -8,9 +8,11 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.engine.lanes.overtaking import OrderGuard
 from relay.maintenance.deletion import prune_jobs
+from relay.model.destination import Destination
 from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.route import Routed, route
 from relay.operator.jobs.selection import Selection
+from relay.operator.replay.backfill import Backfiller
 from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses
 from tests.integration.cli.running import Relay
 from tests.support.queries import Connection, column, rows
@@ -88,10 +90,10 @@ async def test_job_becomes_a_dead_letter_if_a_newer_job_starts_before_the_commit
     assert (await relay("job", "show", str(ids[0]))).code == 0
 
 
-async def test_copy_becomes_a_dead_letter_if_a_newer_job_with_a_lower_id_commits_meanwhile(
-    insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await insert(None, "order-1")
+@pytest.fixture
+async def raced(insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch) -> Routed:
+    """Routes version 1 of an entity to `one` and `two`, while version 2 commits with a lower id than the copy."""
+    await insert(None, "order-1", payload="1")
     await subscribe(connection, "one", "*")
     await subscribe(connection, "two", "*")
     hold, report = OrderGuard.hold, Routed(dry_run=False)
@@ -104,9 +106,45 @@ async def test_copy_becomes_a_dead_letter_if_a_newer_job_with_a_lower_id_commits
     async with await psycopg.AsyncConnection.connect(database) as producer, Database(database, name="test") as pool:
         await producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('t', 'order-1', '2')")
         await route(pool, report, actor="test")
+    monkeypatch.setattr(OrderGuard, "hold", hold)
+    return report
+
+
+async def test_copy_becomes_a_dead_letter_if_a_newer_job_with_a_lower_id_commits_meanwhile(
+    raced: Routed, connection: Connection
+) -> None:
     lane = "SELECT status FROM outbox.job WHERE destination = %s ORDER BY id"
     assert [await column(connection, lane, name) for name in ("one", "two")] == [["pending"] * 2, ["pending", "dead"]]
-    assert report.dead == 1
+    assert raced.dead == 1
+
+
+@pytest.mark.usefixtures("raced")
+@pytest.mark.parametrize("delivered", [False, True], ids=["newer job waits", "newer job was delivered"])
+async def test_redrive_of_an_overtaken_copy_needs_force(
+    connection: Connection, database: str, *, delivered: bool
+) -> None:
+    if delivered:
+        await connection.execute(DELIVER)
+    selection = Selection(destination="two")
+    async with Database(database, name="test") as pool:
+        assert (await DeadLetters(pool, actor="test").redrive(selection)).changed == 0
+        assert (await DeadLetters(pool, actor="test").redrive(selection, force=True)).changed == 1
+
+
+@pytest.mark.usefixtures("raced")
+@pytest.mark.parametrize("registered", [False, True], ids=["new destination", "merge"])
+@pytest.mark.parametrize(("source", "versions"), [("one", [1, 2]), ("two", [2])])
+async def test_backfill_skips_and_counts_an_overtaken_copy(
+    connection: Connection, database: str, source: str, versions: list[int], *, registered: bool
+) -> None:
+    if registered:
+        await subscribe(connection, "new", "*")
+    async with Database(database, name="test") as pool:
+        ended = await Backfiller(pool, actor="test", report=lambda _: None).run(
+            Destination("new", "", topics=("*",)), Selection(destination=source), generation=0, why=None
+        )
+    copies = await column(connection, "SELECT payload FROM outbox.job WHERE destination = 'new' ORDER BY id")
+    assert (copies, ended.lacking) == (versions, 2 - len(versions))
 
 
 @pytest.mark.parametrize("in_steps", [False, True])

@@ -41,5 +41,5 @@ CASES: dict[str, Parameters] = {
     "lock_unrouted": {"ids": [*range(101, 201)]},
     "hold_arrivals": {**ARRIVALS, "hold_s": 30.0},
     "release_arrivals": {**ARRIVALS, "first_ids": [1] * 100, "last_ids": [2] * 100, "run_ats": [None] * 100},
-    "withdraw_arrivals": {"ids": [*range(201, 301)]},
+    "withdraw_arrivals": {"ids": [*range(201, 301)], "copy_ids": [300]},
 }

@@ -8,7 +8,8 @@
 --   late_entities   the entity keys of those late jobs
 --   unknown         the number of jobs to copy that a producer may have addressed to the source
 --   unknown_until   the latest created_at of those jobs
---   lacking         the number of jobs that are not copied because a rule discarded them at the source
+--   lacking         the number of jobs that are not copied because a rule discarded them at the source, or because
+--                   routing placed them behind a newer job; see withdraw_arrivals.sql
 --
 -- Two jobs belong to the same event if they have the same idempotency key, topic, entity key and created_at (the
 -- transaction's start time). A null entity key at the destination matches any key, because erasing a job clears its
@@ -24,6 +25,7 @@ WITH merging AS MATERIALIZED (
 ),
 scanned AS MATERIALIZED (
     SELECT j.id, j.destination, j.status, j.topic, j.entity_key, j.idempotency_key, j.created_at, j.discard_reason,
+           (j.status = 'discarded' OR j.superseded_by = 0) IS TRUE AS is_skipped,
            j.routed, coalesce(outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes), 0) AS bytes
       FROM outbox.job j
      WHERE j.id > %(after)s::bigint AND j.id <= %(up_to)s::bigint
@@ -42,7 +44,7 @@ subscribed AS MATERIALIZED (
      WHERE %(destination)s::text = ANY (outbox.subscribers(t.topic))
 ),
 selected AS MATERIALIZED (
-    SELECT f.id, f.entity_key, f.status, f.routed, f.created_at,
+    SELECT f.id, f.entity_key, f.is_skipped, f.routed, f.created_at,
            (next.destination, next.entity_key) = (m.destination, f.entity_key) AS late
       FROM merging m
       JOIN found f ON f.destination = m.source AND f.routed IS NOT FALSE
@@ -69,7 +71,7 @@ selected AS MATERIALIZED (
             OR (right(m.topic, 1) = '*' AND starts_with(f.topic, left(m.topic, -1))))
 ),
 missing AS (
-    SELECT s.* FROM selected s WHERE s.status <> 'discarded'
+    SELECT s.* FROM selected s WHERE NOT s.is_skipped
 )
 SELECT ARRAY(SELECT f.id FROM found f ORDER BY f.id) AS scanned_ids,
        ARRAY(SELECT m.id FROM missing m) AS ids,
@@ -77,4 +79,4 @@ SELECT ARRAY(SELECT f.id FROM found f ORDER BY f.id) AS scanned_ids,
        ARRAY(SELECT DISTINCT m.entity_key FROM missing m WHERE m.late) AS late_entities,
        (SELECT count(*) FROM missing m WHERE m.routed IS NULL) AS unknown,
        (SELECT max(m.created_at) FROM missing m WHERE m.routed IS NULL) AS unknown_until,
-       (SELECT count(*) FROM selected s WHERE s.status = 'discarded') AS lacking
+       (SELECT count(*) FROM selected s WHERE s.is_skipped) AS lacking
