@@ -37,7 +37,7 @@ WITH part (place, jobs, destination, entity, status, holds_lane, attempts, waits
 inserted AS (
     INSERT INTO outbox.job (routed, destination, tenant, topic, entity_key, idempotency_key, status, holds_lane, attempts, claims,
                             created_at, run_at, scheduled_at, finished_at, discard_reason, payload)
-    SELECT CASE WHEN p.destination IS DISTINCT FROM 'search' THEN false END, p.destination,
+    SELECT p.destination IS NOT DISTINCT FROM 'search', p.destination,
            CASE WHEN p.destination = %(other)s THEN 'globex' WHEN p.destination IN (%(down)s, %(quiet)s) THEN 'acme' END,
            CASE WHEN p.destination IS NULL THEN 'nobody.asked' WHEN p.entity = 'one' THEN 'order.shipped'
                 ELSE 'order.paid' END,
