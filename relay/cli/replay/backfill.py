@@ -26,8 +26,8 @@ class _Copied:
     """The result of a backfill.
 
     `late` counts the copies that will be sent out of order. `lacking` counts the jobs that were not copied because the
-    source destination had discarded them as expired, superseded or filtered. If `paused_why` is set, the destination
-    stays paused for that reason.
+    source destination had discarded them as expired, superseded or filtered, or kept them as overtaken dead letters. If
+    `paused_why` is set, the destination stays paused for that reason.
     """
 
     destination: str
@@ -59,7 +59,7 @@ class _Removed:
 @click.command()
 @click.argument("new", metavar="NEW", shell_complete=complete_destination)
 @click.option("--from", "source", metavar="OTHER", help="Destination to copy jobs from.")
-@click.option("--force", is_flag=True, help="Copy jobs even if they will arrive out of order.")
+@click.option("--force", is_flag=True, help="Copy jobs that will arrive out of order or may be meant only for OTHER.")
 @click.option("--abort", is_flag=True, help="Abort an unfinished backfill and undo its changes.")
 @add_options(topic_option, since_option("inserted"), why_option, json_option)
 @async_command
@@ -120,7 +120,8 @@ async def backfill(
     if copied.lacking:
         print_notice(
             f"warning: {new} will not receive {pluralize(copied.lacking, 'past job')} that {source} had discarded as "
-            f"expired, superseded or filtered; see `relay job list --destination {source} --status discarded`"
+            "expired, superseded or filtered, or that a newer job overtook during `relay route`; see "
+            f"`relay job list --destination {source} --status discarded` and `relay dead list --destination {source}`"
         )
 
 
