@@ -151,9 +151,6 @@ CREATE TABLE outbox.delivery (
     -- In a job's latest row, the state of its current resend: `queued`, `begun` once a request for its entity may have
     -- arrived, or `stopped` if the entity is finishing after a stop. NULL if no later job is to follow it.
     resend       text,
-    -- The entity's next delivered job at the time of the resend, or the job's own id if there was none. A resend
-    -- restarts a job's retention, so the next job may be deleted first; see resend_plan.sql.
-    next_job_id  bigint,
     CONSTRAINT delivery_pkey PRIMARY KEY (job_id, delivered_at)
 );
 

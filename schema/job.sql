@@ -76,7 +76,7 @@ CREATE TABLE outbox.job (
 
     -- Columns for the rules that discard a job without sending it: expiry, coalescing and filters
     -- (docs/operate/rules.md). The producer writes `expires_at`, and the relay writes the other three. If no rule is
-    -- used, all four are NULL and take no space. In a delivered job, `superseded_by` is a later job that was erased.
+    -- used, all four are NULL and take no space.
     expires_at      timestamptz,
     discard_reason  text,
     superseded_by   bigint,

@@ -48,8 +48,21 @@ CREATE TABLE outbox.pruned_history (
 
 COMMENT ON TABLE outbox.pruned_history IS 'How far retention has deleted the delivered jobs of endpoints.';
 
--- Shows whether an old job's entity can have had a newer job that no longer exists; see record_pruned.sql. The row `*`
--- applies to every destination, and covers the jobs that settles delete if `retention.done_s` is 0.
+-- Lets an old job be recognized as overtaken after the newer job has been deleted or erased. A lane gets a row only if
+-- it has such an old job, or if a redrive was forced. The row is removed with the lane's last job, or by prune_jobs.sql.
+CREATE TABLE outbox.pruned_lane (
+    entity_hash bigint NOT NULL, -- not the entity key, which an erasure would have to remove
+    destination text   NOT NULL,
+    deleted_id  bigint NOT NULL, -- the newest delivered job that is gone, or 0
+    last_id     bigint NOT NULL, -- no job with a higher id depends on this row
+    CONSTRAINT pruned_lane_pkey PRIMARY KEY (entity_hash, destination)
+);
+
+CREATE INDEX pruned_lane_last ON outbox.pruned_lane (last_id);
+
+COMMENT ON TABLE outbox.pruned_lane IS 'The newest deleted delivery of each lane in which an older job remains.';
+
+-- Covers the deletions that outbox.pruned_lane cannot: those before it existed, and those without the entity indexes.
 CREATE TABLE outbox.pruned_delivery (
     destination text        NOT NULL,
     finished_at timestamptz NOT NULL,
@@ -57,9 +70,9 @@ CREATE TABLE outbox.pruned_delivery (
 );
 
 COMMENT ON TABLE outbox.pruned_delivery IS
-    'For each destination, the latest delivery among the jobs with an entity key that retention has deleted.';
+    'For each destination, the latest delivery that may have been deleted without a record in outbox.pruned_lane.';
 
--- Returns the time after which all of a destination's deliveries with an entity key are retained, or '-infinity'.
+-- Returns the time after which outbox.pruned_lane covers a destination's deliveries, or '-infinity'.
 CREATE FUNCTION outbox.pruned_until(destination text) RETURNS timestamptz
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
@@ -67,11 +80,137 @@ CREATE FUNCTION outbox.pruned_until(destination text) RETURNS timestamptz
     SET jit = off
 AS $$
 BEGIN
-    RETURN (SELECT coalesce(max(p.finished_at), '-infinity')
-              FROM outbox.pruned_delivery p
-             WHERE p.destination = ANY (ARRAY[pruned_until.destination, '*']));
+    RETURN coalesce((SELECT p.finished_at FROM outbox.pruned_delivery p WHERE p.destination = pruned_until.destination),
+                    '-infinity');
 END
 $$;
+
+-- Updates outbox.pruned_lane after jobs were deleted or erased. The arrays have one element per lane: its newest
+-- delivered job among them, or 0, and when that job finished. The time is null if the job did not age out, as in an
+-- erasure, because older jobs of any status can then remain.
+--
+-- Retention deletes a lane's jobs in order, except for dead, unrouted and resent jobs. Each kind is looked up only if
+-- the outbox has such a job.
+CREATE FUNCTION outbox.record_deletions(destinations text[], entity_keys text[], ids bigint[], times timestamptz[])
+    RETURNS void
+    LANGUAGE plpgsql STRICT
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    SET enable_bitmapscan = off
+    SET enable_sort = off
+    SET plan_cache_mode = force_generic_plan
+    SET jit = off
+AS $$
+BEGIN
+    IF (SELECT count(*) < 2
+          FROM pg_index i
+         WHERE i.indexrelid IN (to_regclass('outbox.job_entity'), to_regclass('outbox.job_dead_entity'))
+           AND i.indisvalid) THEN
+        -- The extra minute keeps settles from updating the row every time.
+        INSERT INTO outbox.pruned_delivery AS p (destination, finished_at)
+        SELECT d.name, max(coalesce(d.at, now() + interval '1 min'))
+          FROM unnest(destinations, ids, times) AS d (name, id, at)
+         WHERE d.id > 0
+         GROUP BY d.name
+        HAVING max(coalesce(d.at, now())) > outbox.pruned_until(d.name)
+         ORDER BY d.name
+            ON CONFLICT (destination) DO UPDATE SET finished_at = greatest(p.finished_at, excluded.finished_at);
+        RETURN;
+    END IF;
+
+    WITH lane AS MATERIALIZED (
+        SELECT d.*, hashtextextended(d.key, 0) AS hash,
+               CASE WHEN (SELECT p.last_id FROM outbox.pruned_lane p ORDER BY p.last_id DESC LIMIT 1) IS NOT NULL
+                    THEN (SELECT true
+                            FROM outbox.pruned_lane p
+                           WHERE p.entity_hash = hashtextextended(d.key, 0) AND p.destination = d.name)
+               END IS TRUE AS has_row
+          FROM unnest(destinations, entity_keys, ids, times) AS d (name, key, id, at)
+    ),
+    checked AS MATERIALIZED (
+        -- A lane keeps its row while it has any job. BETWEEN and the sort orders select the lane's indexes.
+        SELECT l.name, l.hash, l.id, l.has_row, coalesce(
+                   CASE WHEN (SELECT true FROM outbox.job j WHERE j.status = 'dead' AND j.entity_key <> ''
+                               ORDER BY j.entity_key, j.destination LIMIT 1)
+                        THEN (SELECT true
+                                FROM outbox.job j
+                               WHERE j.status = 'dead' AND j.entity_key <> '' AND j.entity_key BETWEEN l.key AND l.key
+                                 AND j.destination BETWEEN l.name AND l.name AND j.id < b.id
+                               ORDER BY j.entity_key, j.destination, j.id LIMIT 1) END,
+                   CASE WHEN (SELECT true FROM outbox.job j
+                               WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination IS NULL
+                               ORDER BY j.destination, j.entity_key LIMIT 1)
+                        THEN (SELECT true
+                                FROM outbox.job j
+                               WHERE j.holds_lane AND j.destination IS NULL AND j.entity_key BETWEEN l.key AND l.key
+                                 AND j.id < b.id
+                               ORDER BY j.destination, j.entity_key, j.id LIMIT 1) END,
+                   CASE WHEN l.has_row OR l.at IS NULL
+                             OR (SELECT v.job_id FROM outbox.delivery v ORDER BY v.job_id LIMIT 1) < l.id
+                        THEN coalesce(
+                             -- job_entity mixes all destinations, so the scan is capped. An extra row is harmless.
+                             (SELECT true
+                                FROM (SELECT j.destination
+                                        FROM outbox.job j
+                                       WHERE j.status IN ('done', 'discarded') AND j.entity_key BETWEEN l.key AND l.key
+                                         AND j.id < b.id
+                                       ORDER BY j.entity_key DESC, j.id DESC LIMIT 32) f
+                              HAVING count(*) = 32 OR bool_or(f.destination = l.name)),
+                             (SELECT true
+                                FROM outbox.job j
+                               WHERE j.holds_lane AND j.destination = l.name AND j.entity_key BETWEEN l.key AND l.key
+                                 AND j.id < b.id
+                               ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC LIMIT 1)) END,
+                   false) AS is_needed
+          FROM lane l
+         CROSS JOIN LATERAL (SELECT CASE WHEN l.has_row THEN 9223372036854775807 ELSE l.id END) AS b (id)
+         WHERE l.has_row OR l.id > 0
+    ),
+    removed AS (
+        DELETE FROM outbox.pruned_lane p
+         USING checked c
+         WHERE p.entity_hash = ANY (ARRAY[c.hash]) AND p.destination = c.name AND c.has_row AND NOT c.is_needed
+    )
+    -- Rows are locked in key order, so that two replicas do not deadlock.
+    INSERT INTO outbox.pruned_lane AS p (entity_hash, destination, deleted_id, last_id)
+    SELECT c.hash, c.name, max(c.id), max(c.id)
+      FROM checked c
+     WHERE c.is_needed AND c.id > 0
+     GROUP BY c.hash, c.name
+     ORDER BY c.hash, c.name
+        ON CONFLICT (entity_hash, destination) DO UPDATE
+       SET deleted_id = greatest(p.deleted_id, excluded.deleted_id), last_id = greatest(p.last_id, excluded.last_id);
+END
+$$;
+
+-- A trigger also sees the deletions of settles (`retention.done_s: 0`, where the job is still running), of the previous
+-- release and of users. A dead or discarded job with `redrive` may have been delivered before.
+CREATE FUNCTION outbox.record_deleted_jobs() RETURNS trigger
+    LANGUAGE plpgsql
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM deleted d WHERE d.entity_key IS NOT NULL) THEN
+        PERFORM outbox.record_deletions(array_agg(l.destination), array_agg(l.entity_key), array_agg(l.id), array_agg(l.at))
+           FROM (SELECT d.destination, d.entity_key, max(d.finished_at) AS at,
+                        max(CASE WHEN d.status IN ('done', 'running') OR (d.redrive AND NOT d.holds_lane)
+                                 THEN d.id ELSE 0 END) AS id
+                   FROM deleted d
+                  WHERE d.entity_key IS NOT NULL AND d.destination IS NOT NULL
+                    -- A backfill renumbers a job by deleting it and inserting it again.
+                    AND d.destination NOT IN (SELECT b.destination FROM outbox.backfill b
+                                               WHERE b.phase = 'move' AND b.ended_at IS NULL)
+                  GROUP BY d.destination, d.entity_key) l;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+CREATE TRIGGER job_record_deletions AFTER DELETE ON outbox.job
+    REFERENCING OLD TABLE AS deleted
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox.record_deleted_jobs();
 
 -- A service is a group of replicas with the same destinations, which all serve endpoints or all do not. `service` is a
 -- hash of those two columns. Replicas maintain the rows; see relay/maintenance/service_retention.py.

@@ -98,6 +98,7 @@ GRANT SELECT, INSERT,         DELETE ON outbox.orphan_queue    TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.orphan_scan     TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.pruned_history  TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.pruned_delivery TO outbox_relay;
+GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.pruned_lane     TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.delivery        TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE         ON outbox.response        TO outbox_relay;
 GRANT SELECT, INSERT                 ON outbox.operation       TO outbox_relay;
@@ -141,7 +142,8 @@ GRANT EXECUTE ON FUNCTION
     outbox.subscribers, outbox.route_unrouted, outbox.fire_timers, outbox.fire_due_timers,
     outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
     outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock,
-    outbox.failure_state, outbox.has_older_replica, outbox.matches_topic, outbox.abandoned_at, outbox.pruned_until, outbox.last_older_copy, outbox.newest_jobs
+    outbox.failure_state, outbox.has_older_replica, outbox.matches_topic, outbox.abandoned_at, outbox.pruned_until,
+    outbox.record_deletions, outbox.last_older_copy, outbox.newest_jobs
    TO outbox_relay;
 
 -- The relay's role adds and deletes endpoints only through the same functions that applications use.

@@ -42,7 +42,9 @@ async def prune_jobs(
     `ahead_s` is the maximum time until the next call; see record_pruning.sql.
     """
     statement = "prune_destination_jobs" if destinations else "prune_jobs"
-    row = await _run_prune(database, statement, age_s, limit, after, destinations=list(destinations), ahead_s=ahead_s)
+    covers_endpoints = not destinations or "ep.*" in destinations
+    extra = {"destinations": list(destinations), "ahead_s": ahead_s if covers_endpoints else None}
+    row = await _run_prune(database, statement, age_s, limit, after, **extra)
     return row.into(DeletedBatch)
 
 

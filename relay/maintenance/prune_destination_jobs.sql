@@ -27,7 +27,7 @@ deleted AS (
                   ) l
             WHERE CASE WHEN s.destination IS NULL OR starts_with(s.destination, 'ep.') THEN 'ep.*' ELSE s.destination END
                   = ANY (%(destinations)s::text[])))
-    RETURNING j.finished_at, j.destination, j.status, j.entity_key
+    RETURNING j.finished_at, j.destination, j.status
 ),
 \ir record_pruning.sql
 SELECT least(count(*), %(limit)s::bigint)::integer AS rows, max(s.finished_at) AS up_to

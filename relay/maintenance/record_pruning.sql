@@ -2,15 +2,7 @@
 --
 -- Records the latest deleted delivery to an endpoint, so that a resend can warn about a range that starts earlier. If
 -- `age_s` is 0, settles delete the delivered jobs, so this statement records a time on their behalf: `ahead_s` from
--- now, which covers their deletions until the next batch.
-recorded_by_destination AS (
-    \ir record_pruned.sql
-),
-recorded_for_settles AS (
-    INSERT INTO outbox.pruned_delivery AS p (destination, finished_at)
-    SELECT '*', now() + %(ahead_s)s::float8 * interval '1 s' WHERE %(age_s)s::float8 = 0
-        ON CONFLICT (destination) DO UPDATE SET finished_at = greatest(p.finished_at, excluded.finished_at)
-),
+-- now, which covers their deletions until the next batch. `ahead_s` is null if the batch does not cover endpoints.
 pruned AS (
     SELECT max(d.finished_at) AS finished_at,
            (SELECT e.created_at FROM outbox.endpoint e WHERE e.name = d.destination) AS endpoint_created_at
@@ -20,7 +12,7 @@ pruned AS (
      UNION ALL
     SELECT t.at, t.at
       FROM (SELECT now() + %(ahead_s)s::float8 * interval '1 s') AS t (at)
-     WHERE %(age_s)s::float8 = 0 AND EXISTS (SELECT FROM outbox.endpoint_setting)
+     WHERE %(age_s)s::float8 = 0 AND t.at IS NOT NULL AND EXISTS (SELECT FROM outbox.endpoint_setting)
 ),
 recorded AS (
     INSERT INTO outbox.pruned_history AS h (finished_at, endpoint_created_at)

@@ -1,8 +1,8 @@
 -- Routes the first `batch_size` jobs listed in outbox.routing_failure, and records this in the audit log. Returns one
 -- row: the numbers of jobs found and resolved, the ids and destinations of the routed jobs, and the ids of skipped jobs.
 --
--- A job is skipped, and left for `relay route --force`, if it would arrive after a newer job; see overtaken.sql. Deleted
--- jobs are ignored, because later jobs normally wait for these jobs, and with `retention.done_s: 0` none could be routed.
+-- A job is skipped, and left for `relay route --force`, if it would arrive after a newer job; see overtaken.sql.
+-- Unrecorded deletions are ignored, because later jobs normally wait for these jobs.
 --
 -- A job is resolved, and removed from routing_failure, once it is routed, is skipped, has no subscriber, or was routed or
 -- canceled by an operator. A job is postponed if:

@@ -5,7 +5,7 @@
 -- old replicas: may run
 -- transaction:  one
 
-ALTER TABLE outbox.delivery ADD COLUMN resend text, ADD COLUMN next_job_id bigint;
+ALTER TABLE outbox.delivery ADD COLUMN resend text;
 
 ALTER TABLE outbox.replay
     ADD COLUMN exact boolean NOT NULL DEFAULT true,

@@ -55,6 +55,11 @@ BEGIN
              WHERE j.status = 'running' AND j.destination = destination AND j.entity_key = entity_key
                AND (j.id > after_id) IS TRUE
              UNION ALL
+            SELECT p.deleted_id
+              FROM outbox.pruned_lane p
+             WHERE p.entity_hash = hashtextextended(entity_key, 0) AND p.destination = destination
+               AND p.deleted_id > after_id
+             UNION ALL
             -- A job that is being resent, or that died during its resend, was delivered before.
             SELECT r.id
               FROM ((SELECT j.id, j.redrive

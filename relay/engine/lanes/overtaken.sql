@@ -4,7 +4,8 @@
 --   id, destination, entity_key
 --   after_id    the lane's jobs with a higher id are newer
 --   goes_last   whether the job gets a new id, and is therefore sent after the lane's waiting jobs too
---   since       the earliest time at which a newer job can have been delivered, or null to ignore deleted jobs
+--   since       the earliest time at which a newer job can have been delivered, or null to ignore the deletions
+--               that outbox.pruned_lane does not cover
 --
 -- Each lane is read once, however many jobs enter it.
 SELECT a.id

@@ -4,7 +4,7 @@
 --
 -- ANY is deliberate. With `=`, the planner would drop `entity_key` from the sort order, and could scan job_pkey. The row
 -- comparison likewise keeps job_dead out of the plan.
-(SELECT k.id, k.topic, k.redrive, k.superseded_by, k.created_at, k.finished_at,
+(SELECT k.id, k.topic, k.redrive, k.created_at, k.finished_at,
         k.status <> 'discarded' AND num_nonnulls(k.payload, k.body) > 0 AS can_be_sent
    FROM outbox.job k
   WHERE k.status IN ('done', 'discarded') AND k.entity_key IS NOT NULL AND k.entity_key = ANY (ARRAY[l.entity_key])
@@ -16,7 +16,7 @@
   ORDER BY k.entity_key, k.id
   LIMIT l.cap)
  UNION ALL
-(SELECT k.id, k.topic, k.redrive, k.superseded_by, k.created_at, k.finished_at,
+(SELECT k.id, k.topic, k.redrive, k.created_at, k.finished_at,
         k.status <> 'discarded' AND num_nonnulls(k.payload, k.body) > 0 AS can_be_sent
    FROM outbox.job k
   CROSS JOIN \ir prefer_index_order.sql

@@ -2,7 +2,7 @@
 -- redrive flag. `revived` exempts them from the discard rules. `requeued` lists the changed jobs. This file is a
 -- fragment.
 --
--- Each job's delivery is saved in outbox.delivery, with the state of the resend and the entity's next delivered job.
+-- Each job's delivery is saved in outbox.delivery, with the state of the resend.
 -- A job with a `replay_id` gets the lowest priority and is tracked in outbox.replay_job. Any other job gets an audit log
 -- entry, and leaves a running replay, because stopping that replay must not undo this resend.
 --
@@ -44,22 +44,11 @@ requeued AS (
     RETURNING j.id, j.destination
 ),
 saved_deliveries AS (
-    INSERT INTO outbox.delivery AS d (job_id, delivered_at, attempt, status, duration_s, resend, next_job_id)
+    INSERT INTO outbox.delivery (job_id, delivered_at, attempt, status, duration_s, resend)
     SELECT f.id, f.delivered_at, f.attempts, f.locked_by::integer,
-           CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.delivered_at - f.run_at) END, f.resend,
-           -- Only an exact resend can run without the entity indexes, and it then records nothing.
-           CASE WHEN f.entity_key IS NOT NULL AND (SELECT cardinality(ARRAY(\ir missing_entity_indexes.sql)) = 0)
-                THEN coalesce(
-                     least((SELECT min(n.id)
-                              FROM (SELECT f.destination, f.entity_key, f.id + 1, 9223372036854775807, 1)
-                                   AS l (destination, entity_key, first_id, last_id, cap)
-                             CROSS JOIN LATERAL (\ir finished_in_lane.sql) n),
-                           (SELECT n.id FROM \ir next_in_lane.sql n WHERE n.redrive OR n.status = 'running')),
-                     f.id)
-           END
+           CASE WHEN f.locked_by IS NOT NULL THEN extract(epoch FROM f.delivered_at - f.run_at) END, f.resend
       FROM found f
-        ON CONFLICT (job_id, delivered_at) DO UPDATE
-       SET resend = excluded.resend, next_job_id = coalesce(nullif(d.next_job_id, d.job_id), excluded.next_job_id)
+        ON CONFLICT (job_id, delivered_at) DO UPDATE SET resend = excluded.resend
 ),
 untracked AS (
     DELETE FROM outbox.replay_job r

@@ -4,13 +4,11 @@
 -- A job is a *barrier* if it or its successor cannot be resent. Resending a barrier or any job before it would revert
 -- the missing job's change, so those jobs are skipped. These jobs are barriers:
 --   * a job that was discarded during an earlier resend, or whose payload was manually removed;
---   * a job whose successor was erased (`superseded_by`; see erase.sql);
---   * a job whose successor, as recorded by an earlier resend, has been deleted;
---   * a job that was sent out of order without such a record, if retention may have deleted a later job.
--- Any other job finished before its successor did, so retention deletes it first.
+--   * a job with a later delivered job that was deleted or erased; see outbox.pruned_lane;
+--   * a job that may have been sent out of order before that table covered its destination.
 --
 -- locks   None. requeue.sql rechecks each job.
--- index   job_pkey; job_entity and job_dead_entity; delivery_pkey.
+-- index   job_pkey; job_entity and job_dead_entity; delivery_pkey; pruned_lane_pkey.
 -- order   By each entity's first selected id.
 WITH selected AS MATERIALIZED (
     SELECT j.*, CASE WHEN j.entity_key IS NULL THEN j.id ELSE 0 END AS unordered_id
@@ -24,7 +22,11 @@ WITH selected AS MATERIALIZED (
             LIMIT 1) j
 ),
 lane AS MATERIALIZED (
-    SELECT s.destination, s.entity_key, min(s.id) AS first_id, 9223372036854775807 AS last_id, NULL::bigint AS cap
+    SELECT s.destination, s.entity_key, min(s.id) AS first_id, 9223372036854775807 AS last_id, NULL::bigint AS cap,
+           coalesce((SELECT p.deleted_id
+                       FROM outbox.pruned_lane p
+                      WHERE p.entity_hash = hashtextextended(s.entity_key, 0) AND p.destination = s.destination), 0)
+           AS deleted_id
       FROM selected s
      WHERE s.entity_key IS NOT NULL AND s.is_subscribed AND NOT %(exact)s::boolean
      GROUP BY s.destination, s.entity_key
@@ -35,12 +37,10 @@ candidate AS (
       FROM selected s
      UNION ALL
     SELECT l.destination, l.entity_key, 0, j.id, j.topic, j.created_at, j.finished_at, true, false,
-           NOT j.can_be_sent OR j.superseded_by IS NOT NULL
-           OR (j.redrive AND coalesce(
-                   (SELECT bool_or((SELECT n.id FROM outbox.job n WHERE n.id = d.next_job_id LIMIT 1) IS NULL)
-                      FROM outbox.delivery d
-                     WHERE d.job_id = j.id AND d.next_job_id IS NOT NULL),
-                   j.created_at <= outbox.pruned_until(l.destination)))
+           NOT j.can_be_sent OR j.id < l.deleted_id
+           OR (j.redrive AND coalesce((SELECT d.delivered_at FROM outbox.delivery d WHERE d.job_id = j.id
+                                        ORDER BY d.delivered_at LIMIT 1),
+                                      j.created_at) <= outbox.pruned_until(l.destination))
       FROM lane l
      CROSS JOIN LATERAL (\ir finished_in_lane.sql) j
 ),

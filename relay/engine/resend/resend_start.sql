@@ -3,7 +3,7 @@
 -- caller has locked, counts the jobs that it had not collected.
 --
 -- locks   The jobs. Waits for retention or another resend, and then rechecks the status.
--- index   job_pkey; job_entity, job_dead_entity and job_lane; delivery_pkey; replay_running and replay_job_pkey.
+-- index   job_pkey; delivery_pkey; replay_running and replay_job_pkey.
 -- order   By id.
 WITH wanted AS (
     SELECT i.id, CASE WHEN NOT %(exact)s::boolean THEN 'queued' END AS resend, %(replay_id)s::bigint AS replay_id,

@@ -18,6 +18,7 @@ WITH needed AS (
                    ('orphan_scan', 'SELECT INSERT UPDATE'),
                    ('pruned_history', 'SELECT INSERT UPDATE'),
                    ('pruned_delivery', 'SELECT INSERT UPDATE'),
+                   ('pruned_lane', 'SELECT INSERT UPDATE DELETE'),
                    ('delivery', 'SELECT INSERT UPDATE DELETE'),
                    ('response', 'SELECT INSERT UPDATE'),
                    ('operation', 'SELECT INSERT'),

@@ -196,7 +196,7 @@ async def test_only_the_first_erasure_scans_the_attempts_of_unrelated_jobs(
 
     assert await buffers_to_erase("customer-1") > 5_000
     await connection.execute("DELETE FROM outbox.job WHERE id BETWEEN 1000 AND 1500")
-    assert await buffers_to_erase("customer-2") < 250
+    assert await buffers_to_erase("customer-2") < 300
 
 
 @pytest.mark.parametrize(

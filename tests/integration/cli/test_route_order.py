@@ -52,16 +52,16 @@ async def test_newer_waiting_job_stops_routing_only_where_the_job_would_get_a_ne
 
 
 @pytest.mark.parametrize(("pruned_at", "status"), [("one", "unrouted"), ("elsewhere", "pending")])
-async def test_route_skips_a_job_if_retention_may_have_deleted_a_newer_one(
+async def test_route_skips_a_job_if_retention_has_deleted_a_newer_one(
     relay: Relay, insert: Insert, connection: Connection, database: str, pruned_at: str, status: str
 ) -> None:
-    old = await insert(None, "order-1", created_at="now() - interval '3 h'")
+    old, other = [await insert(None, key, created_at="now() - interval '3 h'") for key in ("order-1", "order-2")]
     await insert(pruned_at, "order-1", **{**DONE, "finished_at": "now() - interval '2 h'"})
     await subscribe(connection, "one", "*")
     async with Database(database, name="test") as pool:
         assert (await prune_jobs(pool, 3_600, limit=10)).rows == 1
     await relay("route")
-    assert await job_statuses(connection, old) == [status]
+    assert await job_statuses(connection, old, other) == [status, "pending"]
 
 
 @pytest.mark.parametrize("command", ["route", "redrive"])

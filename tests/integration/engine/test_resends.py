@@ -197,3 +197,88 @@ async def test_dead_letter_does_not_overtake_a_newer_job_that_was_erased(store, 
     await deliver(store)
     await Erasure(store.database, actor="ada").erase(Selection(ids=(new,)), discard=False, why=None)
     assert (await DeadLetters(store.database, actor="ada").redrive(Selection(ids=(old,)))).overtaken == 1
+
+
+async def add_dead(store, jobs):
+    """Adds a dead letter of the entity `e` that does not block its lane."""
+    job_id = await jobs.add("e")
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    return job_id
+
+
+async def redrive(store, job_id, *, force=False):
+    return (await DeadLetters(store.database, actor="ada").redrive(Selection(ids=(job_id,)), force=force)).changed
+
+
+@pytest.mark.parametrize("deleted_by", ["retention", "settle", "previous release", "erasure"])
+@pytest.mark.parametrize(("newer", "redriven"), [("e", 0), ("other", 1)])
+async def test_deleted_delivery_overtakes_only_its_own_entitys_dead_letter(store, jobs, deleted_by, newer, redriven):
+    old = await add_dead(store, jobs)
+    await jobs.add("other")
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    store.keep_done = deleted_by != "settle"
+    new = await jobs.add(newer)
+    await deliver(store)
+    if deleted_by == "previous release":
+        await jobs.connection.execute("DELETE FROM outbox.job WHERE id = %s", [new])
+    elif deleted_by == "erasure":
+        await Erasure(store.database, actor="ada").erase(Selection(ids=(new,)), discard=False, why=None)
+    else:
+        await prune_jobs(store.database, 1e-6, limit=10)
+    assert await redrive(store, old) == redriven
+
+
+async def test_other_destinations_retention_of_zero_does_not_skip_a_dead_letter(store, jobs):
+    old = await add_dead(store, jobs)
+    await prune_jobs(store.database, 0, limit=10, destinations=["b"], ahead_s=60)
+    assert await redrive(store, old) == 1
+
+
+async def test_recovered_dead_letter_can_be_resent_after_retention_deletes_another_entitys_job(store, jobs):
+    old = await add_dead(store, jobs)
+    await jobs.add("other")
+    await deliver(store)
+    await redrive(store, old)
+    await deliver(store)
+    await prune_jobs(store.database, 1e-6, limit=1)
+    await resend(store, old)
+    assert await deliver(store) == [old]
+
+
+async def test_forced_dead_letter_stays_overtaken_if_the_newer_job_is_deleted_during_its_retries(store, jobs):
+    old = await add_dead(store, jobs)
+    await jobs.add("e")
+    await deliver(store)
+    await redrive(store, old, force=True)
+    assert (await prune_jobs(store.database, 1e-6, limit=10)).rows == 1
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    assert await redrive(store, old) == 0
+
+
+async def test_deletion_without_the_entity_indexes_counts_for_the_whole_destination(store, jobs):
+    await add_dead(store, jobs)
+    await jobs.add("e")
+    await deliver(store)
+    await jobs.connection.execute("DROP INDEX outbox.job_entity")
+    await prune_jobs(store.database, 1e-6, limit=10)
+    assert await jobs.value("SELECT finished_at <= outbox.pruned_until('a') FROM outbox.job")
+
+
+@pytest.mark.parametrize("removal", ["delete", "erase", "move"])
+async def test_record_of_a_deleted_delivery_lasts_only_as_long_as_the_older_job(store, jobs, removal):
+    old = await add_dead(store, jobs)
+    await jobs.add("e")
+    await jobs.add("other")
+    await deliver(store)
+    await prune_jobs(store.database, 1e-6, limit=10)
+    assert await jobs.value("SELECT count(*) FROM outbox.pruned_lane") == 1
+    if removal == "erase":
+        await Erasure(store.database, actor="ada").erase(Selection(ids=(old,)), discard=True, why=None)
+    elif removal == "delete":
+        await jobs.connection.execute("DELETE FROM outbox.job")
+    else:
+        await jobs.change(old, "destination = 'b'")
+        await jobs.connection.execute("DELETE FROM outbox.job")
+        await jobs.add("other")
+        await prune_jobs(store.database, 1e-6, limit=10)
+    assert await jobs.value("SELECT count(*) FROM outbox.pruned_lane") == 0

@@ -278,20 +278,10 @@ async def test_deliveries_redrives_and_retention_do_not_deadlock(
     assert await jobs.value("SELECT count(*) > 20 FROM outbox.operation WHERE verb = 'redrive'")
 
 
-@pytest.mark.parametrize("by_destination", [False, True])
-async def test_retention_records_the_latest_ordered_delivery_that_it_deleted_per_destination(
-    store: Store, jobs: Jobs, *, by_destination: bool
+@pytest.mark.parametrize(("destination", "records"), [("a", 0), ("ep.*", 1)])
+async def test_retention_of_zero_shortens_the_endpoints_history_only_if_it_applies_to_them(
+    store: Store, jobs: Jobs, destination: str, records: int
 ) -> None:
-    [delivered] = await finished(jobs, "done", 3 * HOUR_S, entity_key="e")
-    await finished(jobs, "done", 2 * HOUR_S)
-    await finished(jobs, "discarded", 2 * HOUR_S, entity_key="e")
-    name = await jobs.value("SELECT destination FROM outbox.job WHERE id = %s", delivered)
-    delivered_at = await jobs.value("SELECT finished_at FROM outbox.job WHERE id = %s", delivered)
-    await prune_jobs(store.database, HOUR_S, limit=10, destinations=[name] if by_destination else [])
-    assert await jobs.value("SELECT outbox.pruned_until(%s)", name) == delivered_at
-    assert await jobs.value("SELECT outbox.pruned_until('other') = '-infinity'")
-
-
-async def test_without_retention_no_destination_has_a_complete_history(store: Store, jobs: Jobs) -> None:
-    await prune_jobs(store.database, 0, limit=10, ahead_s=60)
-    assert await jobs.value("SELECT outbox.pruned_until('any') > now()")
+    await jobs.connection.execute("INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0)")
+    await prune_jobs(store.database, 0, limit=10, destinations=[destination], ahead_s=60)
+    assert await jobs.value("SELECT count(*) FROM outbox.pruned_history") == records

@@ -72,13 +72,11 @@ async def test_skipped_events_use_no_quota_and_the_cursor_stops_at_the_limit(acm
     assert (await quota.remaining_resends(limited))[0] == 0
 
 
-@pytest.mark.parametrize(("delivered_h", "skipped"), [(2, 1), (4, 0)])
-async def test_retention_casts_doubt_only_on_events_that_failed_before_a_deleted_delivery(
-    acme, connection, delivered_h, skipped
-):
+@pytest.mark.parametrize(("deleted", "skipped"), [("a", 1), ("b", 0)])
+async def test_deleted_delivery_skips_only_the_failed_events_of_its_entity(acme, connection, deleted, skipped):
     name = await create_endpoint(acme)
     await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '3 h'"}, entity_key="a")
-    await job(connection, "acme", {**DONE, "finished_at": f"now() - interval '{delivered_h} h'"}, entity_key="b")
+    await job(connection, "acme", {**DONE, "finished_at": "now() - interval '2 h'"}, entity_key=deleted)
     assert (await prune_jobs(acme.database, 3_600, limit=10)).rows == 1
     result = await resending.resend_dead(acme, name, since=DAY)
     assert (result.resent, result.skipped) == (1 - skipped, skipped)

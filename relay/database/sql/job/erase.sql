@@ -4,9 +4,8 @@
 -- Every erased job gets the status `discarded`, even if it was delivered. A discarded job without a `discard_reason` is
 -- never sent again, so no receiver gets the empty body.
 --
--- Without its entity key, a resend cannot find an erased job. The entity's previous delivered job therefore records the
--- erasure in `superseded_by`, so that resend_plan.sql does not let it revert the erased job's change. If an earlier
--- job could still be redriven, the erasure also counts as a deletion for overtaken.sql.
+-- Without its entity key, an erased job cannot be found in its lane. The erasure is therefore recorded like a deletion,
+-- so that no earlier job reverts the erased job's change.
 --
 -- Must run between lock_lanes.sql and settle_lanes.sql in one transaction, to preserve per-entity ordering; see
 -- discard.sql.
@@ -49,50 +48,13 @@ erased AS (
      WHERE j.id = ANY (ARRAY(SELECT f.id FROM found f))
     RETURNING j.id, j.destination
 ),
-previous AS MATERIALIZED (
-    SELECT l.destination, l.last_id AS erased_id,
-           coalesce((SELECT true
-                       FROM outbox.job k
-                      CROSS JOIN \ir prefer_index_order.sql
-                      WHERE k.status = 'dead' AND k.entity_key <> '' AND k.entity_key >= l.entity_key
-                        AND (k.entity_key, k.destination, k.id) < (l.entity_key, l.destination, l.last_id)
-                        AND (k.destination = l.destination AND k.id <> ALL (l.ids)) IS TRUE
-                      ORDER BY k.entity_key DESC, k.destination DESC, k.id DESC
-                      LIMIT 1),
-                    (SELECT true
-                       FROM outbox.job k
-                      WHERE k.status IN ('done', 'discarded') AND k.entity_key IS NOT NULL
-                        AND k.entity_key = ANY (ARRAY[l.entity_key]) AND k.id < l.last_id
-                        AND (k.discard_reason IS NOT NULL AND k.destination = l.destination AND k.id <> ALL (l.ids)) IS TRUE
-                      ORDER BY k.entity_key DESC, k.id DESC
-                      LIMIT 1)) AS follows_undelivered,
-           greatest((SELECT k.id
-                       FROM outbox.job k
-                      WHERE k.status IN ('done', 'discarded') AND k.entity_key IS NOT NULL
-                        AND k.entity_key = ANY (ARRAY[l.entity_key]) AND k.id < l.last_id
-                        AND (k.status = 'done' AND k.destination = l.destination AND k.id <> ALL (l.ids)) IS TRUE
-                      ORDER BY k.entity_key DESC, k.id DESC
-                      LIMIT 1),
-                    (SELECT k.id
-                       FROM outbox.job k
-                      WHERE k.holds_lane AND k.entity_key IS NOT NULL AND k.destination = ANY (ARRAY[l.destination])
-                        AND k.entity_key = l.entity_key AND k.id < l.last_id AND (k.id <> ALL (l.ids)) IS TRUE
-                      ORDER BY k.destination DESC, k.entity_key DESC, k.id DESC
-                      LIMIT 1)) AS id
-      FROM (SELECT f.destination, f.entity_key, max(f.id) FILTER (WHERE f.was_delivered) AS last_id,
-                   array_agg(f.id) AS ids
+hidden AS MATERIALIZED (
+    -- Counting `erased` completes the update first, so that the function sees the lanes without these jobs.
+    SELECT outbox.record_deletions(array_agg(l.destination), array_agg(l.entity_key), array_agg(l.id), '{}')
+      FROM (SELECT f.destination, f.entity_key, max(CASE WHEN f.was_delivered THEN f.id ELSE 0 END) AS id
               FROM found f
-             WHERE f.entity_key IS NOT NULL AND NOT EXISTS (\ir missing_entity_indexes.sql)
-             GROUP BY f.destination, f.entity_key
-            HAVING bool_or(f.was_delivered)) l
-),
-outdated AS (
-    UPDATE outbox.job j SET superseded_by = p.erased_id FROM previous p WHERE j.id = ANY (ARRAY[p.id])
-),
-hidden AS (
-    INSERT INTO outbox.pruned_delivery AS d (destination, finished_at)
-    SELECT DISTINCT p.destination, now() FROM previous p WHERE p.follows_undelivered ORDER BY p.destination
-        ON CONFLICT (destination) DO UPDATE SET finished_at = greatest(d.finished_at, excluded.finished_at)
+             WHERE f.entity_key IS NOT NULL AND f.destination IS NOT NULL AND (SELECT count(*) FROM erased) > 0
+             GROUP BY f.destination, f.entity_key) l
 ),
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)
@@ -101,4 +63,4 @@ recorded AS (
       FROM erased e
       JOIN found f ON f.id = e.id
 )
-SELECT e.id, e.destination, NULL AS entity_key, false AS marked FROM erased e
+SELECT e.id, e.destination, NULL AS entity_key, false AS marked FROM erased e CROSS JOIN hidden

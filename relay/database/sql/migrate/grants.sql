@@ -51,7 +51,8 @@ BEGIN
     GRANT SELECT, INSERT, UPDATE ON outbox.backlog, outbox.last_delivery, outbox.last_success TO outbox_relay;
     GRANT SELECT ON outbox.backlog, outbox.last_delivery, outbox.last_success TO outbox_reader;
     GRANT SELECT, INSERT, UPDATE ON outbox.response, outbox.pruned_history, outbox.pruned_delivery TO outbox_relay;
-    GRANT SELECT ON outbox.response, outbox.pruned_history, outbox.pruned_delivery TO outbox_reader;
+    GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.pruned_lane TO outbox_relay;
+    GRANT SELECT ON outbox.response, outbox.pruned_history, outbox.pruned_delivery, outbox.pruned_lane TO outbox_reader;
     GRANT SELECT, INSERT, DELETE ON outbox.orphan_queue TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.orphan_scan TO outbox_relay;
     GRANT SELECT ON outbox.orphan_queue, outbox.orphan_scan TO outbox_reader;
@@ -95,7 +96,7 @@ BEGIN
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill,
                               outbox.failure_state, outbox.has_older_replica, outbox.pruned_until,
-                              outbox.last_older_copy, outbox.newest_jobs
+                              outbox.record_deletions, outbox.last_older_copy, outbox.newest_jobs
        TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.pruned_until, outbox.newest_jobs TO outbox_reader;
     GRANT EXECUTE ON FUNCTION outbox.advance_ids, outbox.try_lock TO outbox_relay;
