@@ -60,14 +60,15 @@ async def resend(
     by: str,
     why: str | None,
     as_json: bool,
-) -> None:
+) -> int:
     """Resend an endpoint's dead letters or delivered jobs.
 
     Pass IDs to resend specific jobs, or --since to resend all dead letters from that time onward, in order. Add
     --delivered to resend the delivered jobs instead, optionally narrowed with --until and --topic.
 
     A delivered job is followed by its entity's later delivered jobs. If those are outside the IDs, --until or --topic,
-    nothing is sent unless you pass --with-later or --force. Use --dry-run to count a range's jobs first.
+    nothing is sent unless you pass --with-later or --force. Use --dry-run to count a range's jobs first. The
+    exit code is 5 if any job is skipped.
 
     Resent jobs count toward the tenant's endpoints.resends_per_hour limit. That limit does not apply to
     `relay dead redrive`.
@@ -111,6 +112,7 @@ async def resend(
                 send = filtered_jobs.resend_filtered if filtered else resending.resend_dead
                 await _resend_all(lambda at: send(scope, name, since=start, cursor=at, force=force), None, batches)
     click.echo(report())
+    return 5 if _total(batches).skipped else 0
 
 
 def _resent_text(total: Resent, *, dry_run: bool) -> str:

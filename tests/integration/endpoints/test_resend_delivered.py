@@ -300,6 +300,14 @@ async def test_command_resends_later_jobs_outside_the_selection_only_as_chosen(
     assert await queued(connection) == ids[:count]
 
 
+@pytest.mark.parametrize("options", ["", "--delivered", "--delivered --dry-run"])
+async def test_command_exits_with_code_5_if_it_skips_a_job(name, connection, installation, options):
+    await job(connection, "acme", DONE if options else DEAD, entity_key="a")
+    newer = await job(connection, "acme", DONE, entity_key="a")
+    await run_text(installation, f"job erase {newer} --why asked --yes")
+    assert "1 job skipped" in await run_text(installation, f"endpoint resend {name} --since 1h {options}", code=5)
+
+
 async def test_command_needs_no_choice_if_the_ids_include_the_later_jobs(name, connection, installation):
     ids = [await job(connection, "acme", DONE, entity_key="order-1") for _ in range(2)]
     assert (await run_json(installation, f"endpoint resend {name} {ids[1]} {ids[0]}"))["resent"] == 2
