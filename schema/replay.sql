@@ -32,7 +32,7 @@ CREATE TABLE outbox.replay (
     ended_at        timestamptz,
     refused_jobs    bigint           NOT NULL DEFAULT 0,     -- jobs that the receiver rejected as duplicates
     exact           boolean          NOT NULL DEFAULT true,  -- whether only the selected jobs are sent (`--force`)
-    skipped         bigint           NOT NULL DEFAULT 0,     -- jobs whose later job was erased or deleted
+    skipped         bigint           NOT NULL DEFAULT 0,     -- jobs whose later job cannot be resent
     stop_forced     boolean          NOT NULL DEFAULT false, -- whether the stop also ends entities that have begun
 
     CONSTRAINT replay_pkey PRIMARY KEY (id),

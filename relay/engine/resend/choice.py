@@ -22,8 +22,8 @@ def choice_message(later_jobs: int) -> str:
 def skipped_message(skipped: int) -> str:
     """Explains why selected jobs are not resent."""
     return (
-        f"{pluralize(skipped, 'job')} skipped: a later job of the same entity was erased or may have been deleted, so "
-        "old data would arrive last; --force sends every selected job"
+        f"{pluralize(skipped, 'job')} skipped: a later job of the same entity was erased, may have been deleted or has "
+        "an unsubscribed topic, so old data would arrive last; --force sends every selected job"
     )
 
 

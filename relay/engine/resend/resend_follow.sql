@@ -30,7 +30,8 @@ WITH settled AS MATERIALIZED (
 ),
 lane AS MATERIALIZED (
     SELECT f.*, n.id AS next_id, n.delivered_at AS next_delivered_at,
-           f.id + 1 AS first_id, coalesce(n.id, 9223372036854775807) AS last_id, %(cap)s::integer AS cap
+           f.id + 1 AS first_id, coalesce(n.id, 9223372036854775807) AS last_id, %(cap)s::integer AS cap,
+           true AS only_subscribed
       FROM settled f
       LEFT JOIN LATERAL (
            SELECT k.id, d.delivered_at

@@ -4,6 +4,7 @@
 -- A job is a *barrier* if it or its successor cannot be resent. Resending a barrier or any job before it would revert
 -- the missing job's change, so those jobs are skipped. These jobs are barriers:
 --   * a job that was discarded during an earlier resend, or whose payload was manually removed;
+--   * the entity's newest job, if the destination no longer subscribes to its topic. Other such jobs are left out;
 --   * a job with a later delivered job that was deleted or erased; see outbox.pruned_lane;
 --   * a job that may have been sent out of order before that table covered its destination.
 --
@@ -23,6 +24,7 @@ WITH selected AS MATERIALIZED (
 ),
 lane AS MATERIALIZED (
     SELECT s.destination, s.entity_key, min(s.id) AS first_id, 9223372036854775807 AS last_id, NULL::bigint AS cap,
+           false AS only_subscribed,
            coalesce((SELECT p.deleted_id
                        FROM outbox.pruned_lane p
                       WHERE p.entity_hash = hashtextextended(s.entity_key, 0) AND p.destination = s.destination), 0)
@@ -36,13 +38,16 @@ candidate AS (
            true AS is_selected, false AS is_barrier
       FROM selected s
      UNION ALL
-    SELECT l.destination, l.entity_key, 0, j.id, j.topic, j.created_at, j.finished_at, true, false,
-           NOT j.can_be_sent OR j.id < l.deleted_id
-           OR (j.redrive AND coalesce((SELECT d.delivered_at FROM outbox.delivery d WHERE d.job_id = j.id
+    SELECT l.destination, l.entity_key, 0, k.id, k.topic, k.created_at, k.finished_at, s.is_subscribed, false,
+           CASE WHEN s.is_subscribed THEN NOT k.can_be_sent
+                ELSE k.id = max(k.id) OVER (PARTITION BY l.destination, l.entity_key) END
+           OR k.id < l.deleted_id
+           OR (k.redrive AND coalesce((SELECT d.delivered_at FROM outbox.delivery d WHERE d.job_id = k.id
                                         ORDER BY d.delivered_at LIMIT 1),
-                                      j.created_at) <= outbox.pruned_until(l.destination))
+                                      k.created_at) <= outbox.pruned_until(l.destination))
       FROM lane l
-     CROSS JOIN LATERAL (\ir finished_in_lane.sql) j
+     CROSS JOIN LATERAL (\ir finished_in_lane.sql) k
+     CROSS JOIN LATERAL (SELECT \ir is_subscribed.sql OFFSET 0) AS s (is_subscribed)
 ),
 decided AS (
     SELECT c.destination, c.entity_key, c.unordered_id, c.id, c.topic, c.created_at, c.finished_at, c.is_subscribed,
@@ -63,7 +68,7 @@ SELECT j.destination, j.entity_key, min(j.id) FILTER (WHERE j.is_selected) AS fi
        count(*) FILTER (WHERE j.is_sent) AS jobs,
        count(*) FILTER (WHERE j.is_sent AND NOT j.is_selected) AS later,
        count(*) FILTER (WHERE j.is_selected AND j.is_subscribed AND NOT j.is_sent) AS skipped,
-       count(*) FILTER (WHERE NOT j.is_subscribed) AS unsubscribed,
+       count(*) FILTER (WHERE j.is_selected AND NOT j.is_subscribed) AS unsubscribed,
        coalesce(array_agg(DISTINCT j.topic) FILTER (WHERE j.is_sent), '{}') AS topics,
        max(j.created_at) FILTER (WHERE j.is_sent) AS last_created_at,
        max(j.finished_at) FILTER (WHERE j.is_sent) AS last_finished_at

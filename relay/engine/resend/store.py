@@ -26,7 +26,7 @@ class EntityPlan:
     #: The number of jobs that are resent, and how many of them were not selected.
     jobs: int
     later: int
-    #: The number of selected jobs that are not resent, because a later job was erased or deleted.
+    #: The number of selected jobs that are not resent, because a later job cannot follow them.
     skipped: int
     #: The number of selected jobs whose topic the destination no longer subscribes to.
     unsubscribed: int

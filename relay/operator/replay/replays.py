@@ -42,7 +42,7 @@ class Plan:
 
     `jobs` includes `later_jobs`, which are not selected but follow a selected job of their entity. If `needs_choice` is
     true, they exceed the topic, end time or limit, so the replay needs `with_later` or `force`. `skipped` counts the
-    selected jobs whose later job was erased or deleted, and `unsubscribed` counts the jobs whose topic the destination
+    selected jobs whose later job cannot be resent, and `unsubscribed` counts the jobs whose topic the destination
     no longer subscribes to. `refused` is always empty.
 
     `kept_since` is the time of the oldest retained delivery. `range` is None if neither `since` nor `until` was given.

@@ -282,3 +282,9 @@ async def test_record_of_a_deleted_delivery_lasts_only_as_long_as_the_older_job(
         await jobs.add("other")
         await prune_jobs(store.database, 1e-6, limit=10)
     assert await jobs.value("SELECT count(*) FROM outbox.pruned_lane") == 0
+
+
+async def test_jobs_are_skipped_if_the_newest_job_has_an_unsubscribed_topic(store, jobs, ids):
+    await jobs.connection.execute("UPDATE outbox.job SET routed = true WHERE id = %s", [ids[2]])
+    [plan] = await resend(store, ids[0])
+    assert (plan.skipped, plan.unsubscribed, await deliver(store)) == (1, 0, [])

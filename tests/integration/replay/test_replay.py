@@ -342,7 +342,7 @@ async def test_stopped_replay_adds_no_waits(store: Store, jobs: Jobs, replaying:
 
 
 async def test_replay_leaves_out_topics_without_a_subscription(store: Store, jobs: Jobs, replaying: Replaying) -> None:
-    named, routed = await jobs.add_many(2, "e")
+    routed, named = await jobs.add_many(2, "e")
     await deliver(store)
     await jobs.change(routed, "routed = true")
     plan = await replaying.replays.plan(Selection(destination="a"))
