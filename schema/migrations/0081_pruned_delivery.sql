@@ -75,40 +75,38 @@ BEGIN
           FROM unnest(destinations, entity_keys, ids, times) AS d (name, key, id, at)
     ),
     checked AS MATERIALIZED (
-        -- A lane keeps its row while it has any job. BETWEEN and the sort orders select the lane's indexes.
-        SELECT l.name, l.hash, l.id, l.has_row, coalesce(
-                   CASE WHEN (SELECT true FROM outbox.job j WHERE j.status = 'dead' AND j.entity_key <> ''
-                               ORDER BY j.entity_key, j.destination LIMIT 1)
-                        THEN (SELECT true
-                                FROM outbox.job j
-                               WHERE j.status = 'dead' AND j.entity_key <> '' AND j.entity_key BETWEEN l.key AND l.key
-                                 AND j.destination BETWEEN l.name AND l.name AND j.id < b.id
-                               ORDER BY j.entity_key, j.destination, j.id LIMIT 1) END,
-                   CASE WHEN (SELECT true FROM outbox.job j
+        -- A lane keeps its row while it has any job. The sort orders select the lane's indexes.
+        SELECT l.name, l.hash, l.id, l.has_row,
+               (CASE WHEN (SELECT true FROM outbox.job j WHERE j.status = 'dead' AND j.entity_key <> ''
+                            ORDER BY j.entity_key, j.destination LIMIT 1)
+                     THEN (SELECT j.id < b.id
+                             FROM outbox.job j
+                            WHERE j.status = 'dead' AND j.entity_key <> '' AND j.entity_key BETWEEN l.key AND l.key
+                              AND j.destination BETWEEN l.name AND l.name
+                            ORDER BY j.entity_key, j.destination, j.id LIMIT 1) END
+                OR CASE WHEN (SELECT true FROM outbox.job j
                                WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination IS NULL
                                ORDER BY j.destination, j.entity_key LIMIT 1)
-                        THEN (SELECT true
+                        THEN (SELECT j.id < b.id
                                 FROM outbox.job j
                                WHERE j.holds_lane AND j.destination IS NULL AND j.entity_key BETWEEN l.key AND l.key
-                                 AND j.id < b.id
-                               ORDER BY j.destination, j.entity_key, j.id LIMIT 1) END,
-                   CASE WHEN l.has_row OR l.at IS NULL
+                               ORDER BY j.destination, j.entity_key, j.id LIMIT 1) END
+                OR CASE WHEN l.has_row OR l.at IS NULL
+                             -- The size check limits how many deleted rows the next lookup can have to pass.
+                             OR (SELECT pg_relation_size('outbox.delivery') > 32768)
                              OR (SELECT v.job_id FROM outbox.delivery v ORDER BY v.job_id LIMIT 1) < l.id
-                        THEN coalesce(
-                             -- job_entity mixes all destinations, so the scan is capped. An extra row is harmless.
-                             (SELECT true
-                                FROM (SELECT j.destination
-                                        FROM outbox.job j
-                                       WHERE j.status IN ('done', 'discarded') AND j.entity_key BETWEEN l.key AND l.key
-                                         AND j.id < b.id
-                                       ORDER BY j.entity_key DESC, j.id DESC LIMIT 32) f
-                              HAVING count(*) = 32 OR bool_or(f.destination = l.name)),
-                             (SELECT true
+                        THEN (SELECT j.id < b.id
                                 FROM outbox.job j
                                WHERE j.holds_lane AND j.destination = l.name AND j.entity_key BETWEEN l.key AND l.key
-                                 AND j.id < b.id
-                               ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC LIMIT 1)) END,
-                   false) AS is_needed
+                               ORDER BY j.entity_key, j.id LIMIT 1)
+                             -- job_entity mixes all destinations, so the scan is capped. An extra row is harmless.
+                             OR (SELECT count(*) = 32 OR bool_or(f.destination = l.name)
+                                   FROM (SELECT j.destination
+                                           FROM outbox.job j
+                                          WHERE j.status IN ('done', 'discarded') AND j.entity_key IS NOT NULL
+                                            AND j.entity_key = ANY (ARRAY[l.key]) AND j.id < b.id
+                                          ORDER BY j.entity_key DESC, j.id DESC LIMIT 32) f) END
+               ) IS TRUE AS is_needed
           FROM lane l
          CROSS JOIN LATERAL (SELECT CASE WHEN l.has_row THEN 9223372036854775807 ELSE l.id END) AS b (id)
          WHERE l.has_row OR l.id > 0
