@@ -219,7 +219,6 @@ CREATE TABLE outbox.service_retention (
     done_s       float8      NOT NULL,
     attempt_s    float8      NOT NULL,
     recorded_at  timestamptz NOT NULL,
-    since        timestamptz NOT NULL, -- when the service first recorded this or an earlier configuration
     CONSTRAINT service_retention_pkey PRIMARY KEY (service)
 );
 

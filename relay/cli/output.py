@@ -87,8 +87,8 @@ def sync_text(synced: SyncResult) -> str:
 def _kept_topics_text(topics: Sequence[str]) -> str:
     options = " ".join(f"--drop-topic {topic}" for topic in topics)
     return (
-        f"the catalog keeps {', '.join(topics)}, because endpoints are subscribed; unless another service needs that, "
-        f"run `relay sync {options}`"
+        f"the catalog keeps {', '.join(topics)}, because endpoints are subscribed; its jobs become dead letters if no "
+        f"running replica lists it, so add it to endpoints.topics or run `relay sync {options}`"
     )
 
 

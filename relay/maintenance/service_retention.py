@@ -14,7 +14,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import Statement
 
 _REFRESH_S = 600.0
-# How long a service may continue to finish jobs after its last refresh, and how long a rollout may take.
+# How long a service may continue to finish jobs after its last refresh.
 _SLACK_S = 3_600.0
 
 
@@ -41,7 +41,6 @@ class ServiceRetention:
             "endpoints": endpoints,
             "done_s": float(retention.done_s),
             "attempt_s": float(retention.attempt_s),
-            "is_default": retention.done_s == RetentionSection().done_s,
             "slack_s": _SLACK_S,
         }
         self._has_history = bool(names) or endpoints

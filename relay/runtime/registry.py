@@ -1,8 +1,8 @@
 """Reconciles a database's destination registry with the configuration, at startup and after each reload.
 
 A replica adds its topics to the destinations that are already registered. With multiple databases, `relay sync` may
-miss a database, so the replica also applies that sync itself. Topics and URLs are compared every minute too,
-because a `relay sync` or a replica with another configuration can change them at any time.
+miss a database, so the replica also applies that sync itself. Topics are compared every minute too, because a
+`relay sync` with another configuration can remove them at any time.
 """
 
 import logging
@@ -16,7 +16,7 @@ from relay.database.connection.pool import Database
 from relay.errors import RelayError
 from relay.model.destination import Destination
 from relay.model.endpoints import ALL_ENDPOINTS
-from relay.operator.destinations.reused_names import find_changed_urls, record_urls
+from relay.operator.destinations.registry import Destinations
 from relay.operator.destinations.subscribing import find_missing
 from relay.operator.endpoints.catalog import mismatch_remedy
 from relay.operator.multidb.missed_sync import catch_up
@@ -77,22 +77,18 @@ class RegistryReconciler:
         retry_s = await self._reconcile(settings, destinations)
         await self._subscriber.apply(self._database)
         if is_due:
-            await self._compare_registry()
+            await self._compare_topics()
             self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
         return min(retry_s, _TOPICS_EVERY_S)
 
-    async def _compare_registry(self) -> None:
-        [rows] = await self._database.transact(SUBSCRIPTIONS)
-        stored, configured = parse_subscriptions(rows), self._process.destinations
+    async def _compare_topics(self) -> None:
+        registered, configured = await Destinations(self._database).registered(), self._process.destinations
         uncovered = [
-            (name, topics[:_MAX_TOPICS])
-            for name, each in stored.items()
-            if name in configured and (topics := find_uncovered(configured[name].topics, each.subscription.topics))
+            (entry.name, topics[:_MAX_TOPICS])
+            for entry in registered
+            if entry.name in configured and (topics := find_uncovered(configured[entry.name].topics, entry.topics))
         ]
         self._on_compared(dict(uncovered[:_MAX_DESTINATIONS]), await self._compare_catalog())
-        generation = self._process.settings.registry.generation
-        if find_changed_urls(configured.values(), stored, generation):
-            await record_urls(self._database, configured.values(), generation)
 
     async def _compare_catalog(self) -> dict[str, float]:
         section = self._process.settings.endpoints

@@ -1,4 +1,4 @@
-"""Writes a replica's topics and URLs to one database's registry, at startup and after each reload that changes them."""
+"""Writes a replica's topics to one database's registry at startup, and its changed topics and URLs after a reload."""
 
 import contextlib
 import logging
@@ -22,7 +22,9 @@ class Subscriber:
     def __init__(self, process: Process) -> None:
         self._process = process
         self._subscribed: object = None
-        self._has_changed_urls = False
+        # Only a reload's URLs are recorded. A deployment runs a sync, whereas a starting replica may be outdated.
+        self._urls = {name: each.url for name, each in process.destinations.items()}
+        self._moved: list[Destination] = []
         # The registry as of the last check, until `apply` has looked for reused names in it.
         self._unsorted: dict[str, StoredSubscription] = {}
         #: Whether the last check found a topic to add or a URL to record. A sleeping database must then wake.
@@ -31,18 +33,19 @@ class Subscriber:
     async def check(self, database: Database | Session) -> None:
         """Updates `has_work`. Takes no lock, and runs no query once the current topics are subscribed."""
         wanted = self._process.wanted_topics, self._process.settings.registry.generation
-        destinations = list(self._process.destinations.values())
-        current = wanted, {each.name: each.url for each in destinations}
-        if current == self._subscribed or self._process.settings is self._process.outdated_settings:
+        moved = [each for name, each in self._process.destinations.items() if each.url != self._urls.get(name)]
+        if (wanted == self._subscribed and not moved) or self._process.settings is self._process.outdated_settings:
             self.has_work = False
             return
         [rows] = await database.transact(SUBSCRIPTIONS)
         stored = parse_subscriptions(rows)
         self._unsorted = {name: each for name, each in stored.items() if each.retired}
         missing = find_missing(stored, *wanted)
-        self._has_changed_urls = bool(find_changed_urls(destinations, stored, wanted[1]))
-        self.has_work = self._has_changed_urls or any(not stored[name].is_backfilling for name in missing)
-        self._subscribed = None if missing or self.has_work else current
+        unrecorded = find_changed_urls(moved, stored, wanted[1])
+        self._moved = [each for each in moved if each.name in unrecorded]
+        self._urls |= {each.name: each.url for each in moved if each.name not in unrecorded}
+        self.has_work = bool(unrecorded) or any(not stored[name].is_backfilling for name in missing)
+        self._subscribed = None if missing else wanted
 
     async def apply(self, database: Database) -> None:
         """Adds the missing topics. Raises one of CONFLICT_ERRORS if the registry is locked."""
@@ -52,8 +55,8 @@ class Subscriber:
         if not self.has_work:
             return
         process, settings = self._process, self._process.settings
-        if self._has_changed_urls:
-            await record_urls(database, process.destinations.values(), settings.registry.generation)
+        if self._moved:
+            await record_urls(database, self._moved, settings.registry.generation)
         policy = process.endpoint_policy and apply_synced_keys(process.endpoint_policy, settings.endpoints)
         added = await subscribe(
             database,

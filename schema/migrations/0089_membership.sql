@@ -15,13 +15,9 @@ CREATE TABLE outbox.membership (
 
 COMMENT ON TABLE outbox.membership IS 'The name under which a relay with multiple databases serves this database.';
 
--- The replicas that already serve this database send plain keys, and may continue to run. A sleeping database would not
--- show that later, because an upgraded replica replaces the visit before it joins. A visit alone proves
--- nothing, because replicas also visit a new database while it is being migrated.
-INSERT INTO outbox.membership (name, scopes_keys)
-SELECT '', false
- WHERE EXISTS (SELECT FROM outbox.replica)
-    OR EXISTS (SELECT FROM outbox.visit) AND EXISTS (SELECT FROM outbox.destination);
+-- The replicas that are connected to this database send plain keys, and may continue to run. A visit proves nothing,
+-- because upgraded replicas also visit a new database while it is being migrated.
+INSERT INTO outbox.membership (name, scopes_keys) SELECT '', false WHERE EXISTS (SELECT FROM outbox.replica);
 
 CREATE TABLE outbox.shared_pause (
     destination text        NOT NULL,

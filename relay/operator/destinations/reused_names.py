@@ -67,7 +67,7 @@ def find_changed_urls(
 
 
 async def record_urls(database: Database, destinations: Iterable[Destination], generation: int) -> None:
-    """Stores a replica's URLs, which change without a sync. Raises one of CONFLICT_ERRORS if the registry is locked."""
+    """Stores reloaded URLs, which change without a sync. Raises one of CONFLICT_ERRORS if the registry is locked."""
     async with database.transaction(wait_for_locks=False) as transaction:
         await transaction.fetch("registry_lock", {})
         stored = parse_subscriptions(await transaction.fetch(*SUBSCRIPTIONS))

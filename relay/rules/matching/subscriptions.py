@@ -21,7 +21,7 @@ def after_migrate(before: Subscription, configured: Sequence[str]) -> Subscripti
 
     A start without topics omits none, so that the backlog waits for the sync that drains the destination.
     """
-    return after_sync(before, configured, kept=before.topics) if configured else before
+    return after_sync(before, configured, kept=before.topics) if configured else before._replace(omitted=frozenset())
 
 
 def find_additions(before: Subscription, configured: Sequence[str]) -> list[str]:

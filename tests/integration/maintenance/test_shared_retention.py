@@ -17,8 +17,6 @@ INSERT INTO outbox.job (destination, tenant, topic, payload, status, holds_lane,
 SELECT unnest(%s::text[]), 'acme', 't', '{}', 'done', false, t.at, t.at, t.at
   FROM (SELECT now() - interval '10 days') AS t (at)
 """
-RETIRE = "INSERT INTO outbox.destination (name, retired_at) VALUES ('old', now())"
-REPLICA = "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), %s)"
 LEFT = "SELECT destination FROM outbox.job ORDER BY 1"
 
 
@@ -71,52 +69,24 @@ async def test_service_can_shorten_its_retention_while_it_changes_its_destinatio
     assert await column(connection, LEFT) == []
 
 
-@pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        (("", True), ("shop", True)),
-        (("old", False), ("shop", False)),
-        (("old", False), ("", True)),
-        (("old", True), ("", True)),
-        (("shop", False), ("shop", True)),
-    ],
-    ids=["first destination", "renamed", "replaced by endpoints", "last destination", "endpoints added"],
-)
-async def test_earlier_configuration_does_not_count_as_another_service(
-    connections: Database, connection: Connection, before: tuple[str, bool], after: tuple[str, bool]
+async def test_service_can_shorten_its_retention_while_it_adds_endpoints(
+    connections: Database, connection: Connection
 ) -> None:
-    await service(connections, before[0], endpoints=before[1], done_s=30 * DAY_S).step()
-    await connection.execute(DELIVERED, [["ep.x", "old"]])
-    await connection.execute(RETIRE)
-    await connection.execute(REPLICA, [after[0].split()])
-    await service(connections, after[0], endpoints=after[1], done_s=3_600).step()
+    await service(connections, "shop", done_s=30 * DAY_S).step()
+    await connection.execute(DELIVERED, [["shop"]])
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
+    )
+    await service(connections, "shop", endpoints=True, done_s=3_600).step()
     assert await column(connection, LEFT) == []
 
 
-@pytest.mark.parametrize(
-    ("names", "endpoints", "done_s"),
-    [("", True, DAY_S), ("", False, 3_600), ("audit", True, 3_600)],
-    ids=["default retention", "no endpoints", "own destination"],
-)
-async def test_new_service_keeps_the_history_of_a_stopped_service(
-    connections: Database, connection: Connection, names: str, *, endpoints: bool, done_s: float
+async def test_new_service_keeps_the_history_of_a_stopped_service_that_has_only_endpoints(
+    connections: Database, connection: Connection
 ) -> None:
-    await service(connections, names, endpoints=True, done_s=30 * DAY_S).step()
-    await connection.execute(DELIVERED, [["ep.x"]])
-    await service(connections, "shop", endpoints=endpoints, done_s=done_s).step()
-    assert await column(connection, LEFT) == ["ep.x"]
-
-
-@pytest.mark.parametrize("names", ["shop", "shop new"])
-async def test_stopped_service_keeps_its_history_if_it_ran_alongside_this_service(
-    connections: Database, connection: Connection, names: str
-) -> None:
-    await service(connections, "shop", endpoints=True, done_s=3_600).step()
-    await connection.execute("UPDATE outbox.service_retention SET since = now() - interval '1 day'")
     await service(connections, "", endpoints=True, done_s=30 * DAY_S).step()
     await connection.execute(DELIVERED, [["ep.x"]])
-    for _ in range(2):
-        await service(connections, names, endpoints=True, done_s=3_600).step()
+    await service(connections, "shop", endpoints=True, done_s=3_600).step()
     assert await column(connection, LEFT) == ["ep.x"]
 
 
@@ -124,7 +94,10 @@ async def test_running_service_keeps_its_history_although_it_shares_a_destinatio
     connections: Database, connection: Connection
 ) -> None:
     await service(connections, "alerts audit", done_s=30 * DAY_S).step()
-    await connection.execute(REPLICA, [["alerts", "audit"]])
+    await connection.execute(
+        "INSERT INTO outbox.replica (name, version, started_at, destinations) "
+        "VALUES ('r', '1', now(), '{alerts,audit}')"
+    )
     await connection.execute(DELIVERED, [["audit"]])
     await service(connections, "alerts shop").step()
     assert await column(connection, LEFT) == ["audit"]

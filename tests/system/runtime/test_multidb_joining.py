@@ -53,21 +53,23 @@ async def test_database_keeps_plain_keys_if_a_replica_that_has_not_joined_it_is_
     assert [each.key for each in receiver.arrivals] == ["paid"]
 
 
-@pytest.mark.parametrize(("visited", "key"), [(True, "paid"), (False, "paid-north")], ids=["sleeping", "unused"])
+@pytest.mark.parametrize(("served", "key"), [(True, "paid"), (False, "paid-north")], ids=["connected", "only visited"])
 async def test_database_keeps_plain_keys_if_a_replica_served_it_before_the_migration(
-    installation: Installation, several, receiver, *, visited: bool, key: str
+    installation: Installation, several, receiver, *, served: bool, key: str
 ) -> None:
     dsns = several("north")
     configure(installation, receiver, dsns)
     async with connected(dsns["north"]) as connection:
         await connection.execute("DROP TABLE outbox.membership, outbox.shared_pause")
         await connection.execute("INSERT INTO outbox.destination (name) VALUES ('shop')")
-        if visited:
-            await connection.execute(
-                "INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints) "
-                "VALUES ('r', '1', 3600, '{shop}', false)"
-            )
+        await connection.execute(
+            "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
+            if served
+            else "INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints) "
+            "VALUES ('r', '1', 3600, '{shop}', false)"
+        )
         await connection.execute((ROOT / "schema/migrations/0089_membership.sql").read_bytes())
+        await connection.execute("DELETE FROM outbox.replica")
     await insert(dsns["north"], "paid")
     await installation.succeed(*RUN)
     assert [each.key for each in receiver.arrivals] == [key]

@@ -64,13 +64,17 @@ async def test_reload_before_the_sync_does_not_send_the_earlier_jobs(
 
 
 @pytest.mark.parametrize(("path", "jobs"), [("/new", 3), ("/old", 0)])
-async def test_backlog_belongs_to_the_url_that_a_replica_used_without_a_sync(
+async def test_backlog_belongs_to_the_url_that_a_replica_reloaded_without_a_sync(
     installation: Installation, connection: Connection, receiver, configure, path: str, jobs: int
 ) -> None:
     await connection.execute("UPDATE outbox.destination SET retired_at = NULL")
     await installation.succeed("pause", "vendor")
+    replica = await installation.start()
+    [synced] = await column(connection, "SELECT url_hash FROM outbox.sync_state")
     configure("/new")
-    await installation.succeed("run", "--until-idle")
+    replica.signal(SIGHUP)
+    await until(connection, "SELECT url_hash <> %s FROM outbox.sync_state", synced)
+    await replica.stop()
     await connection.execute("UPDATE outbox.destination SET retired_at = now()")
     await installation.succeed("resume", "vendor")
     configure(path)
@@ -78,18 +82,18 @@ async def test_backlog_belongs_to_the_url_that_a_replica_used_without_a_sync(
     assert len(receiver.arrivals) == jobs
 
 
-@pytest.mark.usefixtures("configure")
-async def test_running_replica_records_its_url_again_after_an_outdated_replica_has_started(
-    installation: Installation, connection: Connection, receiver
+async def test_start_of_an_outdated_replica_does_not_take_the_backlog_from_the_synced_url(
+    installation: Installation, connection: Connection, receiver, configure
 ) -> None:
     await connection.execute("UPDATE outbox.destination SET retired_at = NULL")
-    replica = await installation.start()
-    [own] = await column(connection, "SELECT url_hash FROM outbox.sync_state")
-    await connection.execute("UPDATE outbox.sync_state SET url_hash = 'other'")
-    # A reload starts the comparison that otherwise runs every minute.
-    installation.configure({"vendor": {"url": receiver.url("/old"), "topics": ["t"], "deadline_s": 7}})
-    replica.signal(SIGHUP)
-    await until(connection, "SELECT url_hash = %s FROM outbox.sync_state", own)
+    await installation.succeed("pause", "vendor")
+    configure("/outdated")
+    await installation.succeed("run", "--until-idle")
+    await connection.execute("UPDATE outbox.destination SET retired_at = now()")
+    await installation.succeed("resume", "vendor")
+    configure("/old")
+    await installation.succeed(*RUN)
+    assert len(receiver.arrivals) == 3
 
 
 async def test_operator_can_send_the_earlier_jobs_to_the_new_receiver(

@@ -236,9 +236,12 @@ async def test_topic_that_was_never_synced_is_abandoned_after_a_revert(installat
     assert await rows(connection, JOBS) == [("b", "dead", 1), ("a", "done", 1)]
 
 
-async def test_backlog_waits_for_the_sync_after_migrate_without_topics(installation, deploy, connection):
-    deploy("one", "a")
+@pytest.mark.parametrize("synced", ["a", "b"], ids=["synced topic", "topic that a start added"])
+async def test_backlog_waits_for_the_sync_after_migrate_without_topics(installation, deploy, connection, synced):
+    deploy("one", synced)
     await installation.succeed("sync")
+    deploy("one", *{"a", synced})
+    await installation.succeed(*UNTIL_IDLE)
     await insert(connection, "a")
     deploy("one")
     await installation.succeed(*MIGRATE, "--until-idle")
