@@ -29,7 +29,7 @@
 --
 --   size       the payload's size in bytes; null in the fast path unless the row is typical
 --   drawn      the last id that this session obtained from the sequence
---   keeps_id   whether the row has an explicit id, as a restored job does
+--   keeps_id   whether the row has an explicit id, or is the relay's copy of an older job
 --   nested     whether another job was inserted while this row's values were computed
 --   queued     the entity key whose check is queued, '*' for all entities, or empty
 --   chosen     the first relay-only column that has a non-default value
@@ -129,7 +129,7 @@ BEGIN
             END IF;
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
-                keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
+                keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE OR (NEW.routed AND NEW.created_at <> now());
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

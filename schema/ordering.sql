@@ -134,7 +134,7 @@ BEGIN
     -- It may have copied a row that has changed since, so its jobs must stay first.
     PERFORM FROM pg_lock_status() l
       WHERE l.pid = pg_backend_pid() AND l.mode <> 'AccessShareLock'
-        AND (SELECT c.relkind IN ('r', 'p', 'f') AND c.relnamespace <> 'outbox'::regnamespace
+        AND (SELECT c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't' AND c.relnamespace <> 'outbox'::regnamespace
                FROM pg_class c
               WHERE c.oid = l.relation)
       LIMIT 1;

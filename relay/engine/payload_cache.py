@@ -73,10 +73,11 @@ class PayloadCache:
     async def begin_hold(self, name: str, payload: CachedPayload) -> int:
         """Lets a destination pin a payload for a whole request. Returns the bytes granted, or 0 if there is no room.
 
-        A destination gets half of what the others have left, and always leaves room for another payload of this size.
-        Only a destination that holds nothing waits for room, so that it gets a turn among the others.
+        A destination gets half of what the others have left. Its first payload leaves room for another of that size,
+        and the rest leave room for another destination's first. Only a destination that holds nothing waits for a turn.
         """
-        limit = self.size - self.max_batch_bytes - 2 * payload.size
+        reserve = min(2 * MAX_PAYLOAD_BYTES, self.max_batch_bytes) if self._held[name] else 0
+        limit = self.size - self.max_batch_bytes - max(2 * payload.size, reserve)
         try:
             async with asyncio.timeout(0 if self._held[name] else _MAX_HOLD_WAIT_S):
                 while self._held and self._held[name] + self._held.total() > limit:

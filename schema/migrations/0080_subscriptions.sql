@@ -173,7 +173,7 @@ BEGIN
             END IF;
             -- The owner has this privilege, so restores and backfills may set every column.
             IF has_table_privilege(current_setting('outbox.inserter'), TG_RELID, 'INSERT') THEN
-                keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE;
+                keeps_id := (NEW.id = drawn OR nested) IS NOT TRUE OR (NEW.routed AND NEW.created_at <> now());
                 IF nested THEN
                     -- The check that is already queued starts above this id.
                     PERFORM set_config('outbox.queued_entity', '', true);

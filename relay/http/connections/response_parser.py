@@ -98,11 +98,6 @@ class ResponseReader:
             return True
         if self._read_bytes > MAX_READ_BYTES and not self.status:
             raise MalformedResponseError(f"the response headers are not complete after {MAX_READ_BYTES} bytes")
-        return self.is_over_limit
-
-    @property
-    def is_over_limit(self) -> bool:
-        """Whether more bytes have arrived than the relay reads of any response."""
         return self._read_bytes > self._read_limit
 
     def response(self) -> Response:

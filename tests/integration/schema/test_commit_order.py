@@ -116,7 +116,9 @@ async def test_job_with_the_orms_timestamps_does_not_overtake_its_own_transactio
     assert await lane(owner) == ["1", "2"]
 
 
-@pytest.mark.parametrize("read", ["SELECT FROM orders", "SELECT nextval('notes_id_seq')"])
+@pytest.mark.parametrize(
+    "read", ["SELECT FROM orders", "SELECT nextval('notes_id_seq')", "CREATE TEMP TABLE ids AS TABLE orders"]
+)
 async def test_job_of_a_transaction_that_only_reads_stays_before_a_newer_change(slow, owner, read):
     await commit(slow, owner, job("old copy"), OVERTAKEN, first=read)
     assert await lane(owner) == ["old copy", "first"]
@@ -212,6 +214,15 @@ async def test_unrouted_jobs_are_in_commit_order_once_they_are_routed(slow, owne
     await owner.execute("UPDATE outbox.destination SET topics = '{*}'")
     await owner.execute("SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))")
     assert await lane(owner) == ["first", "1", "2"]
+
+
+async def test_copy_that_routing_makes_keeps_its_id_although_a_trigger_writes_another_table(copy, owner):
+    await owner.execute(job("old", topic="invoice.sent"))
+    await subscribe(owner, "search", "invoice.*")
+    await owner.execute("UPDATE outbox.destination SET topics = '{*}'")
+    async with await psycopg.AsyncConnection.connect(copy) as router:
+        await commit(router, owner, "SELECT outbox.route_unrouted(ARRAY(SELECT id FROM outbox.job))", OVERTAKEN)
+    assert [await lane(owner, name) for name in ("shop", "search")] == [["old", "first"]] * 2
 
 
 async def test_renumbered_job_whose_routing_failed_is_still_routed_automatically(copy, slow, owner):

@@ -99,3 +99,12 @@ def test_jobs_whose_large_payloads_cannot_be_compared_are_different_events():
     jobs = [Job(1, "a", "t", None, "key", "text/plain", byte * 5_000, {}, 1, 1) for byte in (b"x", b"y")]
     PayloadCache(4 * MIB).adopt(jobs)
     assert not jobs[0].is_same_event(jobs[1])
+
+
+async def test_held_small_payloads_leave_room_for_another_destinations_large_one():
+    cache = PayloadCache(16 * MIB)
+    for name in "abcdef":
+        assert await cache.begin_hold(name, CachedPayload(200_000, is_deferred=True))
+    for name in "abcdef" * 20:
+        await cache.begin_hold(name, CachedPayload(200_000, is_deferred=True))
+    assert await cache.begin_hold("healthy", CachedPayload(MIB, is_deferred=True)) == MIB

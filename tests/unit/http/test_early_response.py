@@ -77,7 +77,7 @@ async def test_data_received_before_a_request_is_not_treated_as_its_response(
 @pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
 @pytest.mark.parametrize(
     "response",
-    [OK, b"HTTP/1.1 202 Accepted\r\nConnection: close\r\nContent-Length: 20000\r\n\r\n" + bytes(20_000)],
+    [OK, b"HTTP/1.1 202 Accepted\r\nConnection: close\r\nContent-Length: 100000\r\n\r\n" + bytes(100_000)],
     ids=["empty", "long"],
 )
 async def test_receiver_that_acknowledges_before_reading_gets_the_whole_body(
@@ -96,6 +96,21 @@ async def test_receiver_that_acknowledges_before_reading_gets_the_whole_body(
         is_intact = await received == [body]
     assert isinstance(result, Response)
     assert is_intact
+
+
+@pytest.mark.parametrize("response", [OK, b"HTTP/1.0 200 OK\r\n\r\nthanks"], ids=["with a length", "until EOF"])
+async def test_receiver_that_acknowledges_and_half_closes_gets_the_whole_body(sender: Sender, response: bytes) -> None:
+    async def acknowledge_first(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(response)
+        connection.writer.write_eof()
+        await connection.until_lost()
+
+    async with raw_receiver(acknowledge_first, buffer_bytes=16_384) as receiver:
+        result = await sender.send(receiver.destination(), HEADERS, LONG)
+        await asyncio.wait_for(receiver.connections[0].lost.wait(), 30)
+    assert isinstance(result, Response)
+    assert receiver.connections[0].read == len(LONG)
 
 
 async def test_early_success_counts_if_the_receiver_closes_without_reading(sender: Sender) -> None:
@@ -120,7 +135,8 @@ async def test_early_success_does_not_count_if_the_upload_times_out(sender: Send
     async with raw_receiver(acknowledge_and_stall, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(deadline_s=0.2), HEADERS, LONG)
         ended.set()
-    assert result == RequestError(ErrorClass.DEADLINE, "timed out after 0.2 s while sending the request")
+    detail = "timed out after 0.2 s while sending the request, which the receiver acknowledged but did not read"
+    assert result == RequestError(ErrorClass.DEADLINE, detail)
 
 
 async def test_endless_early_success_is_not_read_until_the_deadline(sender: Sender) -> None:
