@@ -351,8 +351,9 @@ async def destination_is_added_without_a_sync(harness):
 
 
 @scenario(None, "destination_unregistered")
-async def topic_is_added_without_a_sync(harness):
+async def removed_topic_is_listed_again_without_a_sync(harness):
     await harness.start()
+    await harness.sql("UPDATE outbox.sync_state SET removed_topics = '{invoice.sent}'")
     await harness.sql(f"UPDATE outbox.destination SET registered_at = {LONG_AGO}")
     harness.configure({"topics": ["order.*", "invoice.sent"]})
     finding = yield
