@@ -106,13 +106,13 @@ BEGIN
           FROM pg_index i
          WHERE i.indexrelid IN (to_regclass('outbox.job_entity'), to_regclass('outbox.job_dead_entity'))
            AND i.indisvalid) THEN
-        -- The extra minute keeps settles from updating the row every time.
+        -- A settle's time is a minute ahead, which keeps it from updating the row every time.
         INSERT INTO outbox.pruned_delivery AS p (destination, finished_at)
-        SELECT d.name, max(coalesce(d.at, now() + interval '1 min'))
+        SELECT d.name, max(coalesce(d.at, now()))
           FROM unnest(destinations, ids, times) AS d (name, id, at)
          WHERE d.id > 0
          GROUP BY d.name
-        HAVING max(coalesce(d.at, now())) > outbox.pruned_until(d.name)
+        HAVING max(least(d.at, now())) > outbox.pruned_until(d.name)
          ORDER BY d.name
             ON CONFLICT (destination) DO UPDATE SET finished_at = greatest(p.finished_at, excluded.finished_at);
         RETURN;
@@ -191,7 +191,7 @@ AS $$
 BEGIN
     IF EXISTS (SELECT FROM deleted d WHERE d.entity_key IS NOT NULL) THEN
         PERFORM outbox.record_deletions(array_agg(l.destination), array_agg(l.entity_key), array_agg(l.id), array_agg(l.at))
-           FROM (SELECT d.destination, d.entity_key, max(d.finished_at) AS at,
+           FROM (SELECT d.destination, d.entity_key, max(coalesce(d.finished_at, now() + interval '1 min')) AS at,
                         max(CASE WHEN d.status IN ('done', 'running') OR (d.redrive AND NOT d.holds_lane)
                                  THEN d.id ELSE 0 END) AS id
                    FROM deleted d

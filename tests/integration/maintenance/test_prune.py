@@ -285,3 +285,20 @@ async def test_retention_of_zero_shortens_the_endpoints_history_only_if_it_appli
     await jobs.connection.execute("INSERT INTO outbox.endpoint_setting VALUES (true, true, 5, false, 0)")
     await prune_jobs(store.database, 0, limit=10, destinations=[destination], ahead_s=60)
     assert await jobs.value("SELECT count(*) FROM outbox.pruned_history") == records
+
+
+async def test_settle_that_deletes_its_job_does_not_scan_the_lanes_deleted_jobs(jobs: Jobs) -> None:
+    scans = "SELECT pg_stat_get_xact_tuples_returned('outbox.job_lane'::regclass)"
+    async with jobs.connection.transaction():
+        await jobs.connection.execute(
+            "INSERT INTO outbox.job (destination, topic, entity_key, payload)"
+            " SELECT 'a', 't', 'e', '{}' FROM generate_series(1, 200)"
+        )
+        # An open transaction keeps the deleted rows, as a backup does.
+        await jobs.connection.execute("DELETE FROM outbox.job WHERE id < (SELECT max(id) FROM outbox.job)")
+        await jobs.connection.execute(
+            "UPDATE outbox.job SET status = 'running', attempts = 1, claims = 1, locked_by = 'r', locked_until = now()"
+        )
+        before = await jobs.value(scans)
+        await jobs.connection.execute("DELETE FROM outbox.job WHERE status = 'running'")
+        assert await jobs.value(scans) - before < 10
