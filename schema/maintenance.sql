@@ -144,24 +144,29 @@ BEGIN
                                 FROM outbox.job j
                                WHERE j.holds_lane AND j.destination IS NULL AND j.entity_key BETWEEN l.key AND l.key
                                ORDER BY j.destination, j.entity_key, j.id LIMIT 1) END
-                OR CASE WHEN l.has_row OR l.at IS NULL
-                             -- The size check limits how many deleted rows the next lookup can have to pass.
-                             OR (SELECT pg_relation_size('outbox.delivery') > 32768)
-                             OR (SELECT v.job_id FROM outbox.delivery v ORDER BY v.job_id LIMIT 1) < l.id
+                OR CASE WHEN b.may_be_unordered
                         THEN (SELECT j.id < b.id
                                 FROM outbox.job j
                                WHERE j.holds_lane AND j.destination = l.name AND j.entity_key BETWEEN l.key AND l.key
-                               ORDER BY j.entity_key, j.id LIMIT 1)
-                             -- job_entity mixes all destinations, so the scan is capped. An extra row is harmless.
-                             OR (SELECT count(*) = 32 OR bool_or(f.destination = l.name)
-                                   FROM (SELECT j.destination
-                                           FROM outbox.job j
-                                          WHERE j.status IN ('done', 'discarded') AND j.entity_key IS NOT NULL
-                                            AND j.entity_key = ANY (ARRAY[l.key]) AND j.id < b.id
-                                          ORDER BY j.entity_key DESC, j.id DESC LIMIT 32) f) END
+                               ORDER BY j.entity_key, j.id LIMIT 1) END
+                -- A settle deletes its job before retention deletes the lane's older discarded jobs.
+                OR CASE WHEN b.may_be_unordered OR l.at > now()
+                        -- job_entity mixes all destinations, so the scan is capped. An extra row is harmless.
+                        THEN (SELECT count(*) = 32 OR bool_or(f.destination = l.name)
+                                FROM (SELECT j.destination
+                                        FROM outbox.job j
+                                       WHERE j.status IN ('done', 'discarded') AND j.entity_key IS NOT NULL
+                                         AND j.entity_key = ANY (ARRAY[l.key]) AND j.id < b.id
+                                       ORDER BY j.entity_key DESC, j.id DESC LIMIT 32) f) END
                ) IS TRUE AS is_needed
           FROM lane l
-         CROSS JOIN LATERAL (SELECT CASE WHEN l.has_row THEN 9223372036854775807 ELSE l.id END) AS b (id)
+         CROSS JOIN LATERAL (
+               SELECT CASE WHEN l.has_row THEN 9223372036854775807 ELSE l.id END AS id,
+                      l.has_row OR l.at IS NULL
+                      -- The size check limits how many deleted rows the next lookup can have to pass.
+                      OR (SELECT pg_relation_size('outbox.delivery') > 32768)
+                      OR (SELECT v.job_id FROM outbox.delivery v ORDER BY v.job_id LIMIT 1) < l.id AS may_be_unordered
+               ) b
          WHERE l.has_row OR l.id > 0
     ),
     removed AS (

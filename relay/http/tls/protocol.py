@@ -123,10 +123,9 @@ class TlsProtocol(asyncio.Protocol, asyncio.Transport):
         if self._unsent:  # retry a write that was blocked by a TLS renegotiation
             self._run_operation(self._write_unsent)
 
-    def eof_received(self) -> None:
+    def eof_received(self) -> bool | None:
         """Forwards EOF to the application protocol. During the handshake, `connection_lost` reports it instead."""
-        if self._is_established:
-            self._above.eof_received()
+        return self._is_established and self._above.eof_received()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Processes any data left in the socket, then notifies the application protocol or fails the handshake."""

@@ -302,3 +302,18 @@ async def test_settle_that_deletes_its_job_does_not_scan_the_lanes_deleted_jobs(
         before = await jobs.value(scans)
         await jobs.connection.execute("DELETE FROM outbox.job WHERE status = 'running'")
         assert await jobs.value(scans) - before < 10
+
+
+async def test_settle_that_deletes_its_job_records_that_it_overtook_an_expired_job(jobs: Jobs) -> None:
+    [expired] = await finished(jobs, "discarded", 1, entity_key="e")
+    name = await jobs.value("SELECT destination FROM outbox.job")
+    sent = await jobs.value(
+        "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES (%s, 't', 'e', '{}') RETURNING id",
+        name,
+    )
+    await jobs.connection.execute(
+        "UPDATE outbox.job SET status = 'running', attempts = 1, claims = 1, locked_by = 'r', locked_until = now()"
+        " WHERE holds_lane"
+    )
+    await jobs.connection.execute("DELETE FROM outbox.job WHERE status = 'running'")
+    assert await jobs.value("SELECT sent_id FROM outbox.newest_jobs(%s, 'e', %s)", name, expired) == sent

@@ -1,10 +1,12 @@
 """Responses that arrive before the receiver has read the request."""
 
 import asyncio
+import concurrent.futures
 import os
 import socket
 import struct
 import threading
+import time
 
 import pytest
 
@@ -111,6 +113,26 @@ async def test_receiver_that_acknowledges_and_half_closes_gets_the_whole_body(se
         await asyncio.wait_for(receiver.connections[0].lost.wait(), 30)
     assert isinstance(result, Response)
     assert receiver.connections[0].read == len(LONG)
+
+
+async def test_tls_receiver_that_acknowledges_and_half_closes_gets_the_whole_body(
+    sender: Sender, authority: CertificateAuthority
+) -> None:
+    received = concurrent.futures.Future()
+
+    def acknowledge_first(connection: socket.socket) -> None:
+        with connection.makefile("rb") as request:
+            while request.readline() != b"\r\n":
+                pass
+            connection.sendall(OK)
+            socket.socket.shutdown(connection, socket.SHUT_WR)  # SSLSocket's own method would also end TLS
+            time.sleep(0.1)  # a slow reader, so that the upload is still in progress at EOF
+            received.set_result(len(request.read(len(LONG))))
+
+    with threaded_server(acknowledge_first, authority.server("localhost")) as port:
+        destination = Destination("early", f"https://localhost:{port}/", tls=Tls(ca_file=authority.file))
+        assert isinstance(await sender.send(destination, HEADERS, LONG), Response)
+        assert await asyncio.wait_for(asyncio.wrap_future(received), 20) == len(LONG)
 
 
 async def test_early_success_counts_if_the_receiver_closes_without_reading(sender: Sender) -> None:
