@@ -1,6 +1,7 @@
 """Measures a function's cost as CPU time, or as a call count, which does not depend on the machine or its load."""
 
 import cProfile
+import gc
 import statistics
 import time
 from collections.abc import Callable
@@ -9,8 +10,12 @@ from collections.abc import Callable
 def count_calls(work: Callable[[], object]) -> int:
     """Counts the function calls that `work` makes, including built-ins, after a warm-up run."""
     work()
-    with cProfile.Profile() as profile:
-        work()
+    gc.disable()  # a collection would add the calls of finalizers and of Hypothesis's callback
+    try:
+        with cProfile.Profile() as profile:
+            work()
+    finally:
+        gc.enable()
     return sum(entry.callcount for entry in profile.getstats())
 
 
