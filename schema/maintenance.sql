@@ -49,7 +49,7 @@ CREATE TABLE outbox.pruned_history (
 COMMENT ON TABLE outbox.pruned_history IS 'How far retention has deleted the delivered jobs of endpoints.';
 
 -- Lets an old job be recognized as overtaken after the newer job has been deleted or erased. A lane gets a row only if
--- it has such an old job, or if a redrive was forced. The row is removed with the lane's last job, or by prune_jobs.sql.
+-- it has such an old job, or from watch_lanes.sql. The row is removed with the lane's last job, or by prune_jobs.sql.
 CREATE TABLE outbox.pruned_lane (
     entity_hash bigint NOT NULL, -- not the entity key, which an erasure would have to remove
     destination text   NOT NULL,

@@ -12,14 +12,14 @@
 --
 -- locks   the jobs, after the first job (holder) of each lane. If a claim has locked a job, waits and rechecks the
 --         status.
--- index   job_pkey; backfill_pkey; attempt_pkey. Without the CASE, the planner may scan an entire partial index on
---         status.
+-- index   job_pkey; backfill_pkey; attempt_pkey; pruned_lane_pkey. Without the CASE, the planner may scan an entire
+--         partial index on status.
 -- order   id, as passed in. This is the lock order for jobs without an entity key, which no lane lock covers.
 WITH found AS MATERIALIZED (
-    SELECT j.id, d.reason, d.superseded_by
+    SELECT j.*, d.reason, d.superseded_by
       FROM unnest(%(ids)s::bigint[], %(reasons)s::text[], %(superseded_by)s::bigint[]) AS d (id, reason, superseded_by)
      CROSS JOIN LATERAL (
-           SELECT k.id
+           SELECT k.id, k.destination, k.entity_key, k.holds_lane
              FROM outbox.job k
             WHERE k.id = d.id
               AND CASE WHEN starts_with(k.destination, 'ep.') THEN k.status IN ('pending', 'blocked', 'dead')
@@ -33,7 +33,12 @@ WITH found AS MATERIALIZED (
            ) j
      WHERE d.superseded_by IS NULL
         OR (SELECT n.holds_lane AND n.status <> 'dead' FROM outbox.job n WHERE n.id = d.superseded_by)
-)
+),
+-- Newer jobs may have passed a dead letter, whose retention starts only now.
+outlasting AS (
+    SELECT * FROM found f WHERE NOT f.holds_lane AND f.reason <> 'endpoint deleted'
+),
+\ir watch_lanes.sql
 UPDATE outbox.job j
    SET status = 'discarded',
        holds_lane = false,

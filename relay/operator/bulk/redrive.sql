@@ -54,16 +54,10 @@ made_exact AS (
        SET resend = NULL
      WHERE d.job_id = ANY (ARRAY(SELECT f.id FROM found f)) AND d.resend IS NOT NULL AND %(force)s::boolean
 ),
--- A forced job can outlast newer jobs. With a row for its lane, outbox.record_deletions records their deletion.
-watched AS (
-    INSERT INTO outbox.pruned_lane AS p (entity_hash, destination, deleted_id, last_id)
-    SELECT hashtextextended(r.entity_key, 0), r.destination, 0, max(r.id)
-      FROM redriven r
-     WHERE r.redrive AND r.entity_key IS NOT NULL AND %(force)s::boolean
-     GROUP BY 1, 2
-     ORDER BY 1, 2
-        ON CONFLICT (entity_hash, destination) DO UPDATE SET last_id = greatest(p.last_id, excluded.last_id)
+outlasting AS (
+    SELECT * FROM redriven r WHERE r.redrive AND %(force)s::boolean
 ),
+\ir watch_lanes.sql,
 replayed AS MATERIALIZED (
     SELECT p.id AS replay_id, true AS due, coalesce(d.entity_key, '') AS entity_key, d.id
       FROM redriven d

@@ -5,7 +5,9 @@ from datetime import timedelta
 
 import pytest
 
+from relay.discards.store import DiscardStore
 from relay.maintenance.deletion import prune_jobs
+from relay.model.discard import Discard
 from relay.operator.endpoints import filtered_jobs, quota, resending, viewing
 from relay.operator.endpoints.changes import EndpointFields
 from relay.operator.endpoints.editor import EndpointEditor
@@ -80,6 +82,38 @@ async def test_deleted_delivery_skips_only_the_failed_events_of_its_entity(acme,
     assert (await prune_jobs(acme.database, 3_600, limit=10)).rows == 1
     result = await resending.resend_dead(acme, name, since=DAY)
     assert (result.resent, result.skipped) == (1 - skipped, skipped)
+
+
+async def expire(scope, job_id, name, entity_key):
+    store = DiscardStore(scope.database, on_discarded=lambda _: None)
+    assert await store.discard([Discard(job_id, name, entity_key, "expired")]) == {job_id}
+
+
+async def test_expired_dead_letter_stays_overtaken_after_retention_deletes_the_newer_event(acme, connection):
+    name = await create_endpoint(acme)
+    old = await job(connection, "acme", {**DEAD, "finished_at": "now() - interval '3 h'"}, entity_key="a")
+    await job(connection, "acme", {**DONE, "finished_at": "now() - interval '2 h'"}, entity_key="a")
+    await expire(acme, old, name, "a")
+    assert (await prune_jobs(acme.database, 3_600, limit=10)).rows == 1
+    with pytest.raises(resending.OvertakenError):
+        await resending.resend(acme, old)
+
+
+async def test_expired_dead_letter_stays_overtaken_by_deletions_from_before_the_upgrade(acme, connection):
+    name = await create_endpoint(acme)
+    died = {"created_at": "now() - interval '4 h'", "finished_at": "now() - interval '3 h'"}
+    old = await job(connection, "acme", DEAD | died, entity_key="a")
+    await connection.execute("INSERT INTO outbox.pruned_delivery VALUES (%s, now() - interval '2 h')", [name])
+    await expire(acme, old, name, "a")
+    with pytest.raises(resending.OvertakenError):
+        await resending.resend(acme, old)
+
+
+async def test_expired_dead_letter_without_a_newer_event_can_be_resent(acme, connection):
+    name = await create_endpoint(acme)
+    old = await job(connection, "acme", DEAD, entity_key="a")
+    await expire(acme, old, name, "a")
+    assert (await resending.resend(acme, old)).status == "pending"
 
 
 async def test_filter_that_would_discard_waiting_events_is_saved_only_after_its_own_confirmation(
