@@ -40,7 +40,8 @@ class ResponseReader:
     """Parses the successive responses on one connection, keeping at most `body_bytes` of each body.
 
     `status` is 0 until the headers of the final (non-1xx) response are complete. `started` is true once any byte has
-    arrived, and `keep_alive` is true if the connection can be reused for another request.
+    arrived, and `is_complete` once the response has ended or turned out to be malformed. `keep_alive` is true if the
+    connection can be reused for another request.
     """
 
     _read_limit = MAX_READ_BYTES
@@ -67,7 +68,7 @@ class ResponseReader:
         self._pending = b""  # buffers an incomplete status line or 1xx response
         self._interim_responses = 0
         self._in_final_response = False
-        self._complete = False
+        self.is_complete = False
         self._has_whole_body = False
         self._headers: dict[str, str] = {}
         self._repeated: dict[str, list[str]] | None = None
@@ -83,7 +84,8 @@ class ResponseReader:
     def feed(self, data: bytes) -> bool:
         """Parses `data`, and returns True if the response is complete or a size limit has been reached.
 
-        Raises MalformedResponseError if the response is malformed before its headers are complete.
+        Beyond a size limit, data is parsed only to find the end of the response. Raises MalformedResponseError if the
+        response is malformed before its headers are complete.
         """
         self.started = True
         self._read_bytes += len(data)
@@ -92,9 +94,9 @@ class ResponseReader:
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
             if not self.status:
                 raise MalformedResponseError(self._describe_error(error)) from None
-            self._complete = True
+            self.is_complete = True
             self.keep_alive = False
-        if self._complete or len(self._body) >= self._body_limit:
+        if self.is_complete or len(self._body) >= self._body_limit:
             return True
         if self._read_bytes > MAX_READ_BYTES and not self.status:
             raise MalformedResponseError(f"the response headers are not complete after {MAX_READ_BYTES} bytes")
@@ -117,6 +119,7 @@ class ResponseReader:
 
         Without Content-Length or Transfer-Encoding, closing marks the end of the body (RFC 9112, section 6.3).
         """
+        self.is_complete = True
         if "content-length" not in self._headers and "transfer-encoding" not in self._headers:
             self._has_whole_body = True
         return self.response()
@@ -167,7 +170,7 @@ class ResponseReader:
 
     def on_message_begin(self) -> None:
         """Rejects a second response to the same request."""
-        if self._complete:
+        if self.is_complete:
             raise MalformedResponseError
 
     def on_header(self, name: bytes, value: bytes) -> None:
@@ -201,7 +204,7 @@ class ResponseReader:
 
     def on_message_complete(self) -> None:
         """Marks the response as complete, and determines whether the connection can be reused."""
-        self._complete = self._has_whole_body = True
+        self.is_complete = self._has_whole_body = True
         self.keep_alive = self._is_reusable()
 
 

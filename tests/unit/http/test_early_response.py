@@ -2,6 +2,7 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import os
 import socket
 import struct
@@ -161,7 +162,7 @@ async def test_early_success_does_not_count_if_the_upload_times_out(sender: Send
     assert result == RequestError(ErrorClass.DEADLINE, detail)
 
 
-async def test_endless_early_success_is_not_read_until_the_deadline(sender: Sender) -> None:
+async def test_endless_early_success_fails_without_being_read_until_the_deadline(sender: Sender) -> None:
     async def stream(connection: Connection) -> None:
         await connection.head()
         await connection.write(b"HTTP/1.1 200 OK\r\n\r\n")
@@ -171,4 +172,42 @@ async def test_endless_early_success_is_not_read_until_the_deadline(sender: Send
     async with raw_receiver(stream, buffer_bytes=4096) as receiver:
         result = await sender.send(receiver.destination(), HEADERS, LONG)
         await asyncio.wait_for(receiver.connections[0].lost.wait(), 30)
-    assert isinstance(result, Response)
+    assert result == RequestError(ErrorClass.PROTOCOL, "the receiver kept responding instead of reading the request")
+
+
+@pytest.mark.parametrize("secured", [False, True], ids=["plain", "tls"])
+@pytest.mark.parametrize("size", [50_000, 2**20], ids=["one write", "several writes"])
+async def test_receiver_that_echoes_while_it_reads_gets_the_whole_body(
+    sender: Sender, authority: CertificateAuthority, size: int, *, secured: bool
+) -> None:
+    received = concurrent.futures.Future()
+
+    def echo(connection: socket.socket) -> None:
+        read = 0
+        with connection.makefile("rb") as request, contextlib.suppress(OSError):
+            while request.readline() != b"\r\n":
+                pass
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % size)
+            while read < size and (chunk := request.read(min(8192, size - read))):
+                read += len(chunk)
+                connection.sendall(chunk)
+                time.sleep(0.002)  # a slow reader, so that the request waits in the kernel's buffers
+        received.set_result(read)
+
+    with threaded_server(echo, authority.server("localhost") if secured else None) as port:
+        url = f"http{'s' if secured else ''}://localhost:{port}/"
+        result = await sender.send(Destination("echo", url, tls=Tls(ca_file=authority.file)), HEADERS, bytes(size))
+        assert await asyncio.wait_for(asyncio.wrap_future(received), 20) == size
+    assert (result.status, len(result.body)) == (200, 4096)
+
+
+async def test_long_success_that_never_ends_counts_at_the_deadline(sender: Sender, start_clock) -> None:
+    async def respond_and_stall(connection: Connection) -> None:
+        await connection.head()
+        await connection.write(b"HTTP/1.1 200 OK\r\n\r\n" + bytes(5000))
+        start_clock()
+        await connection.until_lost()
+
+    async with raw_receiver(respond_and_stall) as receiver:
+        result = await sender.send(receiver.destination(deadline_s=1), HEADERS, bytes(10_000))
+    assert (result.status, len(result.body)) == (200, 4096)
