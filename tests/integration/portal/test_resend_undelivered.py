@@ -109,6 +109,13 @@ async def test_expired_dead_letter_stays_overtaken_by_deletions_from_before_the_
         await resending.resend(acme, old)
 
 
+async def test_job_filtered_after_the_last_unrecorded_deletion_can_be_resent(acme, connection):
+    name = await create_endpoint(acme)
+    old = await job(connection, "acme", FILTERED | {"created_at": "now() - interval '4 h'"}, entity_key="a")
+    await connection.execute("INSERT INTO outbox.pruned_delivery VALUES (%s, now() - interval '2 h')", [name])
+    assert (await resending.resend(acme, old)).status == "pending"
+
+
 async def test_expired_dead_letter_without_a_newer_event_can_be_resent(acme, connection):
     name = await create_endpoint(acme)
     old = await job(connection, "acme", DEAD, entity_key="a")
