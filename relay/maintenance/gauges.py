@@ -187,9 +187,12 @@ class Sampler:
             self._report_clock()
             [(locked,)] = await transaction.fetch("sample_lock", {})
             samples = await transaction.fetch("sample", {})
-            latest = [(row.age_s, row.gauges) for row in samples]
+            latest = [(row.age_s, [Gauge(*gauge) for gauge in row.gauges]) for row in samples]
             watermark = watermarks.deserialize(samples[0].mark) if samples else None
-            is_due = renew or all(age_s >= max(self._every_s(), self._cooldown_s) for age_s, _ in latest)
+            # A new replica has not read the backlog count yet. Its sample would show no lateness, and reset alerts.
+            lacks_count = not self.gauges and any(_has_late_jobs(gauges) for _, gauges in latest)
+            is_old = all(age_s >= max(self._every_s(), self._cooldown_s) for age_s, _ in latest)
+            is_due = renew or (is_old and not lacks_count)
             if locked and is_due:
                 began_s = time.monotonic()
                 gauges, watermark = await self._take_sample(transaction, watermark)
@@ -214,7 +217,7 @@ class Sampler:
             await write_successes(transaction, self._counters, self._clock)
         for age_s, gauges in latest:
             self._taken_s = now_s - age_s
-            self.gauges = [Gauge(*gauge) for gauge in gauges]
+            self.gauges = gauges
         self.watermark = watermark
         if self.gauges and not is_due:
             dead_rows = sum(gauge.value for gauge in self.gauges if gauge.name == "relay.table.dead_rows")

@@ -56,10 +56,12 @@ async def on_a_page(pool: Database) -> DestinationStatus:
     return billing
 
 
+def new_sampler(pool: Database) -> Sampler:
+    return Sampler(pool, Counters([]), locked_by="a", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1))
+
+
 async def gauges(pool: Database) -> dict[tuple[str, str], float]:
-    sampler = Sampler(
-        pool, Counters([]), locked_by="a", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1)
-    )
+    sampler = new_sampler(pool)
     await sampler.force_sample()
     return {(each.name, each.reason): each.value for each in sampler.gauges}
 
@@ -220,6 +222,17 @@ async def test_job_blocked_behind_a_running_job_is_late_even_though_no_job_is_du
     sample = await gauges(pool)
     assert ("relay.backlog.age", "") not in sample
     assert sample["relay.backlog.lateness", ""] == pytest.approx(86_400, abs=600)
+
+
+async def test_lateness_does_not_drop_when_a_new_replica_takes_the_next_sample(pool: Database, insert: Insert) -> None:
+    await insert(entity_key="busy", **RUNNING)
+    await insert(entity_key="busy", **BLOCKED)
+    before = (await gauges(pool))["relay.backlog.lateness", ""]
+    started, seen = new_sampler(pool), []
+    for _ in range(2):
+        await started.step()
+        seen.append(sum(each.value for each in started.gauges if each.name == "relay.backlog.lateness"))
+    assert before <= seen[0] < seen[1]
 
 
 @pytest.mark.parametrize(
