@@ -22,7 +22,7 @@ _REPEATS = 3
 _SEED = f"""
 INSERT INTO outbox.job (routed, destination, topic, entity_key, idempotency_key, tenant, payload, status, holds_lane,
                         claims, created_at, run_at, finished_at)
-SELECT NULL, %(destination)s, %(topic)s, %(entity)s || n %% %(entities)s, 'key-' || n %% {ORDERS}, %(tenant)s,
+SELECT true, %(destination)s, %(topic)s, %(entity)s || n %% %(entities)s, 'key-' || n %% {ORDERS}, %(tenant)s,
        to_json(repeat('x', 498)), %(status)s, %(status)s IN ('pending', 'blocked'), 1,
        now() - %(age)s::interval, now() + %(due_in)s::interval,
        CASE WHEN %(status)s IN ('done', 'dead') THEN now() - %(age)s::interval + n * interval '10 us' END
@@ -124,9 +124,9 @@ async def _check(outbox: Outbox) -> None:
 
 
 async def _replay(outbox: Outbox) -> None:
-    await outbox.command("replay --destination billing --topic order.seeded --rate 5000 --yes --why test")
+    await outbox.command("replay --destination billing --topic order.seeded --with-later --rate 5000 --yes --why test")
     await outbox.until("SELECT ended_at IS NOT NULL FROM outbox.replay")
-    assert await value(outbox.connection, "SELECT delivered FROM outbox.replay") == outbox.rows
+    assert await value(outbox.connection, "SELECT delivered = jobs AND jobs >= %s FROM outbox.replay", outbox.rows)
 
 
 async def _backfill(outbox: Outbox) -> None:
