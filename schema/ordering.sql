@@ -255,6 +255,8 @@ CREATE FUNCTION outbox.newest_jobs(
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    -- If the statistics show no finished jobs, scanning and sorting all of job_finished would look cheapest.
+    SET enable_sort = off
     SET plan_cache_mode = force_generic_plan
     SET jit = off
 AS $$

@@ -7,13 +7,13 @@
 --   since       the earliest time at which a newer job can have been delivered, or null to ignore the deletions
 --               that outbox.pruned_lane does not cover
 --
--- Each lane is read once, however many jobs enter it.
+-- Each lane is read once, however many jobs enter it. The rows are sorted first, because a hash aggregate would keep
+-- every lane's arrays in memory, and exceed work_mem.
 SELECT a.id
   FROM (SELECT r.destination, r.entity_key, min(r.after_id) AS after_id,
                array_agg(r.id) AS ids, array_agg(r.after_id) AS after_ids, array_agg(r.goes_last) AS go_last,
                array_agg(r.since) AS times
-          FROM arrivals r
-         WHERE r.entity_key IS NOT NULL
+          FROM (SELECT * FROM arrivals s WHERE s.entity_key IS NOT NULL ORDER BY s.destination, s.entity_key) r
          GROUP BY r.destination, r.entity_key) l
  CROSS JOIN LATERAL outbox.newest_jobs(l.destination, l.entity_key, l.after_id) AS n
  CROSS JOIN LATERAL outbox.pruned_until(l.destination) AS p (until)

@@ -8,6 +8,7 @@
 (SELECT k.id, k.destination, k.topic, k.routed, k.redrive, k.created_at, k.finished_at,
         k.status <> 'discarded' AND num_nonnulls(k.payload, k.body) > 0 AS can_be_sent
    FROM outbox.job k
+  CROSS JOIN \ir prefer_index_order.sql
   WHERE k.status IN ('done', 'discarded') AND k.entity_key IS NOT NULL AND k.entity_key = ANY (ARRAY[l.entity_key])
     AND k.id BETWEEN l.first_id AND l.last_id
     AND CASE WHEN k.destination <> l.destination THEN false

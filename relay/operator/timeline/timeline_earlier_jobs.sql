@@ -22,6 +22,7 @@
 (SELECT DISTINCT e.id
    FROM ((SELECT j.id, j.destination, j.entity_key, j.finished_at
             FROM outbox.job j
+           CROSS JOIN \ir prefer_index_order.sql
            WHERE %(indexed)s::boolean AND j.status IN ('done', 'discarded')
              AND (j.entity_key, j.id) < (%(entity_key)s::text, %(id)s::bigint) AND j.entity_key >= %(entity_key)s::text
            ORDER BY j.entity_key DESC, j.id DESC

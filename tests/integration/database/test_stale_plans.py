@@ -51,11 +51,17 @@ SELECT id, 1, 1, 'first', 'status', 'answered 503', 0.1 FROM outbox.job;
 INSERT INTO outbox.endpoint (name, tenant, slot, topics, origin)
 SELECT 'ep.' || lpad(id::text, 20, '0'), id, 1, '{{*}}', '' FROM outbox.job
 """
+# After an outage, the indexes of finished jobs are empty although the table is not.
+_DEAD_LETTERS = """
+INSERT INTO outbox.job (destination, topic, entity_key, payload, status, finished_at, holds_lane)
+SELECT 'plain', 't', n % 200, '{}', 'dead', now(), false FROM generate_series(1, 900) n
+"""
 STATES = {
     "no jobs": _ROWS.format(rows=0, status="done"),
     "1 delivered job": _ROWS.format(rows=1, status="done"),
     "20 pending jobs": _ROWS.format(rows=20, status="pending"),
     "400 delivered jobs": _ROWS.format(rows=400, status="done"),
+    "900 dead letters": _DEAD_LETTERS,
     "260 jobs of every status": None,
 }
 # A function caches its plans too. These calls run the functions and triggers that long-lived sessions use.

@@ -6,6 +6,7 @@
 WITH batch AS MATERIALIZED (
     (SELECT \ir batch_columns_by_id.sql
        FROM outbox.job j
+      CROSS JOIN \ir prefer_index_order.sql
       WHERE %(descending)s::boolean AND j.status IN ('done', 'discarded')
         AND (j.entity_key, j.id) < (%(entity_key)s::text, %(after_id)s::bigint) AND j.entity_key >= %(entity_key)s::text
       ORDER BY j.entity_key DESC, j.id DESC
@@ -13,6 +14,7 @@ WITH batch AS MATERIALIZED (
      UNION ALL
     (SELECT \ir batch_columns_by_id.sql
        FROM outbox.job j
+      CROSS JOIN \ir prefer_index_order.sql
       WHERE NOT %(descending)s::boolean AND j.status IN ('done', 'discarded')
         AND (j.entity_key, j.id) > (%(entity_key)s::text, %(after_id)s::bigint) AND j.entity_key <= %(entity_key)s::text
       ORDER BY j.entity_key, j.id
