@@ -222,13 +222,18 @@ async def test_healthy_job_arrives_within_2_seconds_despite_100_databases_with_h
     await mail.configure(several(*held, "healthy"), "breaker")
     await sleepers.start()
     await eventually(lambda: all(map(sleepers.proxy.of, sleepers.dbnames())), "each database has been visited")
+    # The first database that wakes connects to all others to read their pauses, which would count as a read below.
+    job = await sleepers.insert("healthy")
+    await sleepers.wake("healthy")
+    await job.delivered()
     await sleepers.asleep()
     await mail.insert(*held)
     before = len(sleepers.proxy.links)
     for name in held:
         await sleepers.wake(name)
     await mail.held_back()
-    await eventually(lambda: len({link.dbname for link in sleepers.proxy.links[before:]}) == len(held), "each was read")
+    wanted = set(sleepers.dbnames(*held))
+    await eventually(lambda: wanted <= {link.dbname for link in sleepers.proxy.links[before:]}, "each was read")
 
     for _ in range(3):
         job, asked_s = await sleepers.insert("healthy"), time.monotonic()
