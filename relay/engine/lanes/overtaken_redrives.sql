@@ -1,13 +1,11 @@
 -- Returns the ids among `ids` of the dead and discarded jobs that a redrive would send after a newer job; see
--- overtaken.sql. No job can pass a dead job that blocks its lane. A job may have left its lane before its
--- `finished_at` if it has `redrive`, or if it is an endpoint's expired job, which can be a former dead letter.
+-- overtaken.sql. No job can pass a dead job that blocks its lane. Any other job can have been passed since its
+-- creation, because its row does not show when it was unrouted or dead.
 --
 -- Until `relay migrate` has built the entity indexes, lookups would scan the table, so every job counts as overtaken.
 -- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer.
 WITH candidates AS MATERIALIZED (
-    SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last,
-           CASE WHEN j.redrive OR (j.discard_reason = 'expired' AND starts_with(j.destination, 'ep.'))
-                THEN j.created_at ELSE j.finished_at END AS since,
+    SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last, j.created_at AS since,
            j.superseded_by IS DISTINCT FROM 0 AND NOT EXISTS (
                \ir missing_entity_indexes.sql
            ) AS can_compare

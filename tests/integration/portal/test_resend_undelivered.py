@@ -109,9 +109,19 @@ async def test_expired_dead_letter_stays_overtaken_by_deletions_from_before_the_
         await resending.resend(acme, old)
 
 
-async def test_job_filtered_after_the_last_unrecorded_deletion_can_be_resent(acme, connection):
+@pytest.mark.parametrize("state", [DEAD, FILTERED], ids=["dead", "filtered"])
+async def test_job_that_may_have_been_unrouted_during_an_unrecorded_deletion_is_overtaken(acme, connection, state):
     name = await create_endpoint(acme)
-    old = await job(connection, "acme", FILTERED | {"created_at": "now() - interval '4 h'"}, entity_key="a")
+    times = {"created_at": "now() - interval '4 h'", "finished_at": "now()"}
+    old = await job(connection, "acme", state | times, entity_key="a")
+    await connection.execute("INSERT INTO outbox.pruned_delivery VALUES (%s, now() - interval '2 h')", [name])
+    with pytest.raises(resending.OvertakenError):
+        await resending.resend(acme, old)
+
+
+async def test_job_created_after_the_last_unrecorded_deletion_can_be_resent(acme, connection):
+    name = await create_endpoint(acme)
+    old = await job(connection, "acme", FILTERED | {"created_at": "now() - interval '1 h'"}, entity_key="a")
     await connection.execute("INSERT INTO outbox.pruned_delivery VALUES (%s, now() - interval '2 h')", [name])
     assert (await resending.resend(acme, old)).status == "pending"
 
