@@ -151,7 +151,7 @@ class Sampler:
     async def _count_and_sample(self, *, renew: bool = False) -> None:
         """Refreshes the uncapped backlog count if the last sample showed jobs, and then samples the gauges.
 
-        If the last sample showed no jobs but the new sample hits a cap, counts the backlog and samples again.
+        If the last sample showed no jobs, but the new one hits a cap or shows late jobs, counts and samples again.
         """
         had_jobs, for_s = _has_jobs(self.gauges), _FINAL_COUNT_BUDGET_S if renew else _COUNT_BUDGET_S
         if not had_jobs:
@@ -161,8 +161,8 @@ class Sampler:
         if renew or self.age_s >= self._every_s():
             await self._topics.refresh(self.gauges, every_s=0.0 if renew else self._every_s())
         await self._sample(renew=renew)
-        is_capped = any(gauge.name == _CAPPED for gauge in self.gauges)
-        if not had_jobs and (is_capped or (renew and _has_jobs(self.gauges))):
+        needs_count = any(gauge.name == _CAPPED for gauge in self.gauges) or _has_late_jobs(self.gauges)
+        if not had_jobs and (needs_count or (renew and _has_jobs(self.gauges))):
             await self.shared_count.refresh(every_s=0.0, for_s=for_s)
             await self._sample(renew=True)
         await self.check_incidents(before_sleep=renew)

@@ -60,6 +60,10 @@ def new_sampler(pool: Database) -> Sampler:
     return Sampler(pool, Counters([]), locked_by="a", clock=DatabaseClock(), every_s=lambda: 0.0, rng=random.Random(1))
 
 
+def lateness(sampler: Sampler) -> float:
+    return sum(each.value for each in sampler.gauges if each.name == "relay.backlog.lateness")
+
+
 async def gauges(pool: Database) -> dict[tuple[str, str], float]:
     sampler = new_sampler(pool)
     await sampler.force_sample()
@@ -231,8 +235,30 @@ async def test_lateness_does_not_drop_when_a_new_replica_takes_the_next_sample(p
     started, seen = new_sampler(pool), []
     for _ in range(2):
         await started.step()
-        seen.append(sum(each.value for each in started.gauges if each.name == "relay.backlog.lateness"))
+        seen.append(lateness(started))
     assert before <= seen[0] < seen[1]
+
+
+async def test_lateness_does_not_drop_when_a_replica_stops_after_its_first_step(pool: Database, insert: Insert) -> None:
+    await insert(entity_key="busy", **RUNNING)
+    await insert(entity_key="busy", **BLOCKED)
+    before = (await gauges(pool))["relay.backlog.lateness", ""]
+    started = new_sampler(pool)
+    await started.step()
+    await started.flush()
+    assert lateness(started) >= before > 0
+
+
+async def test_first_step_of_a_replica_clears_the_lateness_of_a_drained_backlog(
+    pool: Database, insert: Insert, connection: Connection
+) -> None:
+    await insert(entity_key="busy", **RUNNING)
+    await insert(entity_key="busy", **BLOCKED)
+    assert (await gauges(pool))["relay.backlog.lateness", ""] > 0
+    await connection.execute("DELETE FROM outbox.job")
+    started = new_sampler(pool)
+    await started.step()
+    assert lateness(started) == 0
 
 
 @pytest.mark.parametrize(
