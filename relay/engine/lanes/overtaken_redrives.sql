@@ -3,10 +3,11 @@
 -- creation, because its row does not show when it was unrouted or dead.
 --
 -- Until `relay migrate` has built the entity indexes, lookups would scan the table, so every job counts as overtaken.
--- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer.
+-- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer, and a
+-- discarded job from before migration 80 (`routed` is null), which can outlast newer jobs without a record.
 WITH candidates AS MATERIALIZED (
     SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last, j.created_at AS since,
-           j.superseded_by IS DISTINCT FROM 0 AND NOT EXISTS (
+           j.superseded_by IS DISTINCT FROM 0 AND (j.status = 'dead' OR j.routed IS NOT NULL) AND NOT EXISTS (
                \ir missing_entity_indexes.sql
            ) AS can_compare
       FROM outbox.job j

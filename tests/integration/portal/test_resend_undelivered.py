@@ -119,6 +119,15 @@ async def test_job_that_may_have_been_unrouted_during_an_unrecorded_deletion_is_
         await resending.resend(acme, old)
 
 
+async def test_discarded_job_from_before_the_upgrade_stays_overtaken_after_retention(acme, connection):
+    await create_endpoint(acme)
+    old = await job(connection, "acme", FILTERED | {"routed": "NULL", "finished_at": "now()"}, entity_key="a")
+    await job(connection, "acme", {**DONE, "finished_at": "now() - interval '2 h'"}, entity_key="a")
+    assert (await prune_jobs(acme.database, 3_600, limit=10)).rows == 1
+    with pytest.raises(resending.OvertakenError):
+        await resending.resend(acme, old)
+
+
 async def test_job_created_after_the_last_unrecorded_deletion_can_be_resent(acme, connection):
     name = await create_endpoint(acme)
     old = await job(connection, "acme", FILTERED | {"created_at": "now() - interval '1 h'"}, entity_key="a")
