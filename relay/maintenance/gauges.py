@@ -164,6 +164,7 @@ class Sampler:
         needs_count = any(gauge.name == _CAPPED for gauge in self.gauges) or _has_late_jobs(self.gauges)
         if not had_jobs and (needs_count or (renew and _has_jobs(self.gauges))):
             await self.shared_count.refresh(every_s=0.0, for_s=for_s)
+            await self._topics.refresh(self.gauges, every_s=self._every_s())
             await self._sample(renew=True)
         await self.check_incidents(before_sleep=renew)
 
@@ -192,7 +193,7 @@ class Sampler:
             # A new replica has not read the backlog count yet. Its sample would show no lateness, and reset alerts.
             lacks_count = not self.gauges and any(_has_late_jobs(gauges) for _, gauges in latest)
             is_old = all(age_s >= max(self._every_s(), self._cooldown_s) for age_s, _ in latest)
-            is_due = renew or (is_old and not lacks_count)
+            is_due = (renew or is_old) and not lacks_count
             if locked and is_due:
                 began_s = time.monotonic()
                 gauges, watermark = await self._take_sample(transaction, watermark)

@@ -300,3 +300,20 @@ async def test_failing_topic_gauge_and_incident_check_share_one_diagnosis_query(
     await one.force_sample()
     assert (executed.count("finding_outbox"), executed.count("incident_write")) == (1, 1)
     assert any(each.name == "relay.topic.failing" for each in one.gauges)
+
+
+async def test_starting_replica_keeps_the_failing_topic_gauge_of_a_late_destination(connection, pool):
+    await prepare(connection)
+    first, started = sampler(pool), sampler(pool, every_s=3_600)
+    await first.force_sample()
+    await first.force_sample()
+    await started.step()
+    assert any(each.name == "relay.topic.failing" for each in started.gauges)
+
+
+async def test_forced_first_sample_of_a_late_backlog_is_written_only_after_the_count(connection, pool, executed):
+    await prepare(connection)
+    await sampler(pool).force_sample()
+    executed.clear()
+    await sampler(pool).force_sample()
+    assert executed.index("backlog") < executed.index("sample_write")
