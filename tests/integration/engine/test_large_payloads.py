@@ -139,8 +139,9 @@ async def test_upload_is_aborted_without_using_an_attempt_if_its_payload_is_gone
     job = await stage.claim()
     attempt = stage.deliver(job)
     head, reader, writer = await stage.requests.get()
-    await stage.evict(job)
+    # The row changes first, because an upload that has not stalled yet would reload an evicted payload immediately.
     await stage.jobs.change(job.id, change)
+    await stage.evict(job)
 
     with pytest.raises((ConnectionResetError, asyncio.IncompleteReadError)):
         await read_body(head, reader)
