@@ -88,7 +88,12 @@ class Mode:
     async def start(self, name: str = "one") -> Replica:
         """Starts a replica. In mode `run` the process exits when idle, so insert the first jobs beforehand."""
         replica = await self.installation.spawn(name, _RUN if self.name == "run" else ("run",))
-        await replica.event("replica_started")
+        try:
+            await replica.event("replica_started")
+        except AssertionError:
+            # A run that finds nothing to do can finish before it logs its start.
+            if self.name != "run" or not replica.logged("replica_stopped"):
+                raise
         return replica
 
     async def restart_if_run(self) -> None:
