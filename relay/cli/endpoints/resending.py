@@ -120,7 +120,7 @@ def _resent_text(total: Resent, *, dry_run: bool) -> str:
     if total.later_jobs:
         text += f", including {pluralize(total.later_jobs, 'later job')} of the same entities"
     if total.skipped:
-        text += f"; {pluralize(total.skipped, 'job')} skipped, because old data would arrive last (see --force)"
+        text += f"; {pluralize(total.skipped, 'job')} skipped, because old data could arrive last (see --force)"
     if total.needs_choice:
         text += "; pass --with-later to accept later jobs, or --force to resend exactly the selection"
     return text + (f"; to resend the rest, repeat the command with --cursor {total.cursor}" if total.cursor else "")

@@ -1,13 +1,12 @@
 -- Returns the ids among `ids` of the dead and discarded jobs that a redrive would send after a newer job; see
--- overtaken.sql. No job can pass a dead job that blocks its lane. Any other job can have been passed since its
--- creation, because its row does not show when it was unrouted or dead.
+-- overtaken.sql. No job can pass a dead job that blocks its lane.
 --
 -- Until `relay migrate` has built the entity indexes, lookups would scan the table, so every job counts as overtaken.
--- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer, and a
--- discarded job from before migration 80 (`routed` is null), which can outlast newer jobs without a record.
+-- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer.
 WITH candidates AS MATERIALIZED (
-    SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last, j.created_at AS since,
-           j.superseded_by IS DISTINCT FROM 0 AND (j.status = 'dead' OR j.routed IS NOT NULL) AND NOT EXISTS (
+    SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last,
+           \ir overtakable_since.sql,
+           j.superseded_by IS DISTINCT FROM 0 AND NOT EXISTS (
                \ir missing_entity_indexes.sql
            ) AS can_compare
       FROM outbox.job j

@@ -10,13 +10,13 @@
 WITH skipped AS MATERIALIZED (
     -- Jobs whose INSERT fired no routing trigger. Only a dry run finds any, because a real run first converts them with
     -- route_skipped.sql. Every batch reads them again.
-    SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at
+    SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at, j.routed
       FROM outbox.job j
      WHERE j.status = 'pending' AND j.destination IS NULL
      LIMIT 10000
 ),
 scanned AS MATERIALIZED (
-   (SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at
+   (SELECT j.id, j.topic, j.entity_key, j.tenant, j.created_at, j.routed
       FROM outbox.job j
      WHERE j.status = 'unrouted' AND j.id > %(after)s::bigint
      ORDER BY j.id
@@ -27,13 +27,14 @@ scanned AS MATERIALIZED (
      LIMIT %(batch_size)s
 ),
 subscribed AS MATERIALIZED (
-    SELECT s.id, s.topic, s.entity_key, s.created_at AS since,
-           CASE WHEN %(topic)s::text IS NULL OR s.topic = %(topic)s::text
-                  OR (right(%(topic)s::text, 1) = '*' AND starts_with(s.topic, left(%(topic)s::text, -1)))
-                THEN outbox.subscribers(s.topic) || e.names END AS names,
+    SELECT j.id, j.topic, j.entity_key,
+           \ir overtakable_since.sql,
+           CASE WHEN %(topic)s::text IS NULL OR j.topic = %(topic)s::text
+                  OR (right(%(topic)s::text, 1) = '*' AND starts_with(j.topic, left(%(topic)s::text, -1)))
+                THEN outbox.subscribers(j.topic) || e.names END AS names,
            e.names IS NOT NULL AS in_catalog
-      FROM scanned s
-     CROSS JOIN LATERAL outbox.endpoints_since(s.tenant, s.topic, s.created_at) AS e (names)
+      FROM scanned j
+     CROSS JOIN LATERAL outbox.endpoints_since(j.tenant, j.topic, j.created_at) AS e (names)
 ),
 arrivals AS MATERIALIZED (
     \ir route_arrivals.sql

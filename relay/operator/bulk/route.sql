@@ -9,7 +9,8 @@
 -- index   job_pkey; destination_topics.
 -- order   id.
 WITH subscribed AS MATERIALIZED (
-    SELECT j.id, j.entity_key, j.created_at AS since,
+    SELECT j.id, j.entity_key,
+           \ir overtakable_since.sql,
            outbox.subscribers(j.topic) || outbox.endpoints_since(j.tenant, j.topic, j.created_at) AS names
       FROM outbox.job j
      WHERE j.id = ANY (%(ids)s::bigint[]) AND (j.status = 'unrouted' AND NOT %(force)s::boolean) IS TRUE

@@ -66,6 +66,24 @@ async def test_route_skips_a_job_if_retention_has_deleted_a_newer_one(
     assert await job_statuses(connection, old, other) == [status, "pending"]
 
 
+async def test_route_skips_an_ordered_job_from_before_the_upgrade(relay, insert, connection):
+    ordered, unordered = await insert(None, "order-1"), await insert(None, None)
+    await connection.execute("UPDATE outbox.job SET routed = NULL")
+    await subscribe(connection, "one", "*")
+    assert (await relay("route", "--dry-run", "--json")).json["skipped"] == 1
+    assert (await relay("route")).code == 5
+    assert await job_statuses(connection, ordered, unordered) == ["unrouted", "pending"]
+
+
+@pytest.mark.parametrize(("holds_lane", "code", "status"), [("false", 5, "dead"), ("true", 0, "pending")])
+async def test_dead_letter_from_before_the_upgrade_is_redriven_only_if_it_blocks_its_entity(
+    relay, insert, connection, holds_lane, code, status
+):
+    old = await insert("one", "order-1", **{**DEAD, "holds_lane": holds_lane, "routed": "NULL"})
+    assert (await relay("dead", "redrive", str(old), "--yes")).code == code
+    assert await job_statuses(connection, old) == [status]
+
+
 @pytest.mark.parametrize("command", ["route", "redrive"])
 async def test_job_becomes_a_dead_letter_if_a_newer_job_starts_before_the_commit(
     relay: Relay, insert: Insert, connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, command: str

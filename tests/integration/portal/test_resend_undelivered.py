@@ -119,11 +119,13 @@ async def test_job_that_may_have_been_unrouted_during_an_unrecorded_deletion_is_
         await resending.resend(acme, old)
 
 
-async def test_discarded_job_from_before_the_upgrade_stays_overtaken_after_retention(acme, connection):
+@pytest.mark.parametrize("state", [DEAD, FILTERED], ids=["dead", "filtered"])
+async def test_job_from_before_the_upgrade_stays_overtaken_after_retention(acme, connection, state):
     await create_endpoint(acme)
-    old = await job(connection, "acme", FILTERED | {"routed": "NULL", "finished_at": "now()"}, entity_key="a")
+    old = await job(connection, "acme", state | {"routed": "NULL", "finished_at": "now()"}, entity_key="a")
     await job(connection, "acme", {**DONE, "finished_at": "now() - interval '2 h'"}, entity_key="a")
     assert (await prune_jobs(acme.database, 3_600, limit=10)).rows == 1
+    await connection.execute("DELETE FROM outbox.pruned_lane")  # 1.20.0 did not record deletions
     with pytest.raises(resending.OvertakenError):
         await resending.resend(acme, old)
 
