@@ -126,7 +126,10 @@ async def _check(outbox: Outbox) -> None:
 async def _replay(outbox: Outbox) -> None:
     await outbox.command("replay --destination billing --topic order.seeded --with-later --rate 5000 --yes --why test")
     await outbox.until("SELECT ended_at IS NOT NULL FROM outbox.replay")
-    assert await value(outbox.connection, "SELECT delivered = jobs AND jobs >= %s FROM outbox.replay", outbox.rows)
+    assert await value(outbox.connection, "SELECT delivered = jobs FROM outbox.replay")
+    # The totals also include the producers' later jobs, which would hide missing ones.
+    replayed = "SELECT count(*) FROM outbox.job WHERE topic = 'order.seeded' AND status = 'done' AND redrive"
+    assert await value(outbox.connection, replayed) == outbox.rows
 
 
 async def _backfill(outbox: Outbox) -> None:
