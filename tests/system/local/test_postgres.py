@@ -13,15 +13,17 @@ from relay.local.sandbox import Sandbox, nobody_user_can_access
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually_sync
 
-OWNER = """
-import signal
+# signal.pause() would miss a SIGINT that arrives just before it.
+WAIT = "while True: time.sleep(0.1)"
+OWNER = f"""
+import signal, time
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
 # A background job of a shell inherits SIGINT as ignored.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 with Sandbox() as sandbox, Postgres(sandbox) as postgres:
     print(sandbox.path, postgres.pid, flush=True)
-    signal.pause()
+    {WAIT}
 """
 
 
@@ -101,7 +103,7 @@ def test_postgres_starts_without_root() -> None:
     # The virtualenv's own interpreter may be a link through root's home directory.
     python, environment = Path(sys.executable).resolve(), {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     done = subprocess.run(
-        [python, "-c", OWNER.replace("signal.pause()", "print(postgres.create_database('x'))")], env=environment,
+        [python, "-c", OWNER.replace(WAIT, "print(postgres.create_database('x'))")], env=environment,
         user=65534, group=65534, extra_groups=[], cwd=Path.cwd(), capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
