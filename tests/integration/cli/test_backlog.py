@@ -24,6 +24,7 @@ from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, record_failu
 from tests.integration.cli.output import cells
 from tests.integration.cli.running import Relay
 from tests.support.queries import Connection, rows
+from tests.support.waiting import eventually
 
 YESTERDAY = "now() - interval '1 d'"
 BLOCKED = {"status": "'blocked'", "created_at": YESTERDAY}
@@ -232,11 +233,16 @@ async def test_lateness_does_not_drop_when_a_new_replica_takes_the_next_sample(p
     await insert(entity_key="busy", **RUNNING)
     await insert(entity_key="busy", **BLOCKED)
     before = (await gauges(pool))["relay.backlog.lateness", ""]
-    started, seen = new_sampler(pool), []
-    for _ in range(2):
-        await started.step()
-        seen.append(lateness(started))
-    assert before <= seen[0] < seen[1]
+    started = new_sampler(pool)
+    await started.step()
+    first = lateness(started)
+
+    async def has_changed():
+        await started.step()  # may reuse the last count, because counting is limited to 2% of the time
+        return lateness(started) != first
+
+    await eventually(has_changed)
+    assert before <= first < lateness(started)
 
 
 async def test_lateness_does_not_drop_when_a_replica_stops_after_its_first_step(pool: Database, insert: Insert) -> None:
