@@ -1,7 +1,7 @@
 -- Backfills, which copy past jobs from one destination (the source) to another. docs/operate/backfill.md describes them
 -- for operators.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- An entity's jobs are delivered in id order, so the copies need lower ids than the jobs that producers insert during
 -- the backfill. A backfill therefore reserves a range of ids, and keeps the destination paused until all jobs are

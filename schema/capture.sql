@@ -1,6 +1,6 @@
 -- Change data capture: triggers that turn a table's row changes into jobs. See docs/produce/triggers.md for usage.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- A captured table has five triggers, which are the only record of the capture's definition. They refer to columns by
 -- name, because a restore changes OIDs and column numbers.

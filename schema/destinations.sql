@@ -1,6 +1,6 @@
 -- The destination registry: each destination's topic subscriptions, and whether it is paused or failing.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 -- Jobs are routed in the producer's transaction, so subscriptions must be stored in the database. URLs and secrets
 -- exist only in the replicas' configuration. outbox.job has no foreign key to this table, because a job may name a

@@ -1,7 +1,7 @@
 -- Functions with which an application adds, changes and deletes endpoints in its own transaction.
 -- docs/produce/endpoints.md has examples.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- The API and the CLI call these functions too, so the same limits and audit logging apply everywhere. Those two
 -- callers pass only the URL's origin, and write the encrypted credentials separately in the same transaction.

@@ -1,7 +1,7 @@
 -- Customer endpoints: destinations that belong to a tenant, and whose URL, topics and secrets are stored in the
 -- database instead of the configuration. See docs/design/endpoints.md.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- These tables stay empty unless the configuration has an `endpoints` section. If it does, `relay migrate` also builds
 -- two indexes on outbox.job and creates the role outbox_endpoints; see relay/database/sql/endpoints.

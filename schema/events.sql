@@ -1,6 +1,6 @@
 -- Events about the relay itself, such as a paused destination. docs/operate/events.md lists their topics and payloads.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- A relay event is an ordinary job with a reserved topic (see insert.sql), inserted in the same transaction as the
 -- change that it reports. The triggers below write most events, so an event is written whichever replica or command

@@ -1,7 +1,7 @@
 -- State shared by all replicas (relay processes): membership, and statistics for metrics, the dashboard and
 -- autoscalers.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 
 -- Replicas
@@ -23,10 +23,6 @@ CREATE TABLE outbox.replica (
     -- same destination name, which would split the destination's jobs between those receivers.
     fingerprint  text,
     fingerprints jsonb       NOT NULL DEFAULT '{}',
-    -- Only release 1.20.0 reads these columns. Drop them once a rolling upgrade from that release is no longer supported.
-    knows_rules     boolean  NOT NULL DEFAULT true,
-    knows_endpoints boolean  NOT NULL DEFAULT true,
-    knows_planned   boolean  NOT NULL DEFAULT true,
     CONSTRAINT replica_pkey PRIMARY KEY (name)
 );
 
@@ -44,23 +40,7 @@ COMMENT ON COLUMN outbox.replica.fingerprints IS
     'For each destination that it shares with a replica that has another fingerprint: such hashes of the URL and of '
     'each signing secret, and since when, in seconds since the epoch.';
 
--- Only release 1.20.0 calls this function, in every settle. Drop it together with the `knows_*` columns.
-CREATE FUNCTION outbox.has_older_replica(destination text, alive interval) RETURNS boolean
-    LANGUAGE plpgsql STABLE
-    SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    RETURN EXISTS (SELECT
-                     FROM outbox.replica r
-                    WHERE r.seen_at > now() - alive AND NOT r.knows_planned
-                      AND (destination = ANY (r.destinations) OR starts_with(destination, 'ep.') AND r.knows_endpoints));
-END
-$$;
-
-COMMENT ON FUNCTION outbox.has_older_replica IS
-    'Whether a live replica may claim for this destination that would count an early try as an attempt.';
-
--- Only release 1.20.0 uses this table. Drop it together with the `knows_*` columns.
+-- Unused, except that release 1.21.0 truncates this table. Drop it once that release can no longer run on the schema.
 CREATE TABLE outbox.replica_topics (
     replica       text        NOT NULL,
     topics        jsonb       NOT NULL,

@@ -1,6 +1,6 @@
 -- The history of jobs and destinations: failed attempts, earlier deliveries, stored responses, and the audit log.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 
 -- Failed attempts

@@ -1,6 +1,6 @@
 -- Keeps new job ids above every id that a receiver has seen, even after a restore or failover has lost recent jobs.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- A receiver that checks Relay-Sequence drops any job whose id is lower than one it has already seen, and a restored
 -- database has no record of the ids allocated after the backup. However, producers allocate fewer than a million ids

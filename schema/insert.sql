@@ -1,6 +1,6 @@
 -- The code that runs when a producer inserts a job. docs/produce/contract.md describes the same behavior for producers.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- This code runs in the application's transaction, so it is written to be cheap, and a routing error never fails the
 -- INSERT. A single trigger performs seven steps for each row:

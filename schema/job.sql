@@ -1,6 +1,6 @@
 -- The job table, the rules that define a valid job row, and the table's indexes.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 CREATE SCHEMA outbox;
 

@@ -1,7 +1,7 @@
 -- Locks that producers cannot interfere with. Plain advisory locks are not enough, because any role can acquire any
 -- advisory lock and hold it indefinitely.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 CREATE TABLE outbox.mutex (
     -- 'destination' (total_locks.sql), 'tenant' (outbox.add_endpoint), 'capture' (capture.sql) or 'ids' (ids.sql)

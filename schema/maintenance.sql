@@ -1,6 +1,6 @@
 -- Database objects that support upgrades and retention.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 
 -- Upgrades

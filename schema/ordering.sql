@@ -1,6 +1,6 @@
 -- The commit-time check that puts an entity's jobs in commit order. docs/design/lanes.md explains why it is correct.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- A lane is delivered in id order, but ids are allocated at INSERT time. A job is overtaken if another transaction
 -- commits a job with a higher id in the same lane first. At commit, a transaction that was overtaken gives its own jobs

@@ -142,7 +142,7 @@ GRANT EXECUTE ON FUNCTION
     outbox.subscribers, outbox.route_unrouted, outbox.fire_timers, outbox.fire_due_timers,
     outbox.reserve_ids, outbox.copy_jobs, outbox.undo_backfill, outbox.copy_missing_jobs, outbox.move_jobs,
     outbox.write_event, outbox.longest_wait_s, outbox.needed_since, outbox.advance_ids, outbox.try_lock,
-    outbox.failure_state, outbox.has_older_replica, outbox.matches_topic, outbox.abandoned_at, outbox.pruned_until,
+    outbox.failure_state, outbox.matches_topic, outbox.abandoned_at, outbox.pruned_until,
     outbox.record_deletions, outbox.last_older_copy, outbox.newest_jobs
    TO outbox_relay;
 

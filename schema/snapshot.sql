@@ -1,7 +1,7 @@
 -- Functions that `relay capture` uses in addition to those in capture.sql: snapshots, which send the existing rows of a
 -- captured table, and example payloads. docs/operate/captures.md describes both for users.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- The caller is the captured table's owner, who has only the role outbox_producer. Functions that access the outbox's
 -- tables are therefore SECURITY DEFINER, and those functions never read the application's rows.

@@ -1,6 +1,6 @@
 -- Strict mode: checks for producer mistakes in development and test databases. See docs/produce/strict-mode.md.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- The mode is on only if outbox.current_strict_mode has a row and outbox.job has the trigger job_strict_mode. Without
 -- the trigger, an INSERT costs nothing extra. A schema-only dump contains the trigger but not the row, so loading such

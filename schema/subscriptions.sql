@@ -1,6 +1,6 @@
 -- The state that keeps deployments from losing or leaking events while replicas have different configurations.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- In these tables, the destination 'ep.*' stands for all endpoints and their topic catalog.
 

@@ -1,6 +1,6 @@
 -- Timers: events that an application schedules for later, and can reschedule or cancel. See docs/produce/timers.md.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
 -- A timer becomes a job only when it fires. Until then, it does not affect per-entity ordering, and producers can
 -- change it without touching any row that claims use.

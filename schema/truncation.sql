@@ -2,7 +2,7 @@
 -- and the finding capture_truncated report these records. The trigger function outbox_capture.truncated, in
 -- capture.sql, writes them.
 --
--- This file documents the current schema and is never applied. `relay migrate` applies the files in migrations/.
+-- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 
 -- Only a topic's latest row matters. Each TRUNCATE inserts its own row, because updating a shared row could block or
 -- cause a serialization failure. Rows are keyed by topic so that they survive a restore, a rename or a table swap. They

@@ -25,6 +25,7 @@ from tools.generators import (
 
 # The chart is rendered last, because Helm checks the values against the chart's schema.
 GENERATORS: dict[Path, Callable[[], str]] = {
+    catalog.FUNCTIONS: catalog.render_functions,
     catalog.OBJECTS: catalog.render_objects,
     catalog.HISTORY: catalog.render_history,
     catalog.CATALOG: catalog.render_catalog,

@@ -36,6 +36,8 @@ RELEASES = {
     "b00b9494": 72,
     "81e1e7b0": 75,
     "559fca45": 76,
+    "da09622d": 79,
+    "67ce5f06": 89,
 }
 #: The only release whose replicas can keep running during an upgrade.
 PREVIOUS = list(RELEASES)[-1]
@@ -52,7 +54,8 @@ def _install(folder: Path) -> None:
     archive = git(ROOT, "archive", folder.name)
     folder.mkdir()
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
-    (folder / ".venv").symlink_to(Path("..", _environment(folder / "requirements.txt").name))
+    [requirements] = [*folder.glob("requirements.txt"), *folder.glob("requirements/runtime.txt")]
+    (folder / ".venv").symlink_to(Path("..", _environment(requirements).name))
 
 
 def _environment(requirements: Path) -> Path:

@@ -1,4 +1,4 @@
-"""Writes catalog.txt, history.txt and objects.txt in relay/database/schema, from a fresh database: `make generate`."""
+"""Writes the .txt files in relay/database/schema, which describe the schema and its history: `make generate`."""
 
 import asyncio
 
@@ -6,10 +6,11 @@ import psycopg
 from psycopg import AsyncConnection
 
 from relay.database.connection.pool import Database
-from relay.database.schema.history import catalog_digests
+from relay.database.schema.functions import LAST_VERSION_WITH_BODIES, load_functions
+from relay.database.schema.history import catalog_digests, recorded_digests
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
-from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA, with_correction
+from relay.database.schema.upgrade import CREATE_MIGRATION_TABLE, CREATE_SCHEMA, function_statements, with_correction
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
 from tests.support.postgres import Postgres
@@ -18,6 +19,7 @@ from tests.support.repository import ROOT
 CATALOG = ROOT / "relay/database/schema/catalog.txt"
 OBJECTS = CATALOG.with_name("objects.txt")
 HISTORY = CATALOG.with_name("history.txt")
+FUNCTIONS = CATALOG.with_name("functions.txt")
 
 
 async def snapshot(dsn: str) -> str:
@@ -35,6 +37,11 @@ def render_catalog() -> str:
         dsn = postgres.create_database("snapshot")
         asyncio.run(migrate(dsn))
         return asyncio.run(snapshot(dsn))
+
+
+def render_functions() -> str:
+    """Returns the text of functions.txt: each function, its hash, and the migration that last changed it."""
+    return "".join(sorted(f"{each.name} {each.digest} {each.version}\n" for each in load_functions()))
 
 
 def render_objects() -> str:
@@ -66,8 +73,10 @@ def render_history() -> str:
 
     Each line has the hashes of a definition, the migration that introduces the definition, and the migration that
     replaces or drops it (0 if it is still current).
+
+    The migrations cannot rebuild the functions of an earlier version, so these hashes are kept from the existing file.
     """
-    lives, alive = [], {}
+    lives, alive, latest = [], {}, len(load_migrations())
     with (
         Sandbox() as sandbox,
         Postgres(sandbox, options={"fsync": "off"}, tcp=True) as postgres,
@@ -77,9 +86,16 @@ def render_history() -> str:
         for migration in load_migrations():
             for statement in [migration.sql] if migration.transactional else migration.sql.split(b";\n"):
                 connection.execute(statement)
+            if migration.version == latest:
+                connection.execute(b";\n".join(function_statements(0, latest)))
             with connection.transaction():
                 connection.execute(SQL["catalog_settings"], {})
-                now = catalog_digests(connection.execute(SQL["catalog"], {}))
+                rows = connection.execute(SQL["catalog"], {}).fetchall()
+            now = catalog_digests(rows)
+            if LAST_VERSION_WITH_BODIES < migration.version < latest:
+                recorded = dict(recorded_digests(migration.version))
+                functions = catalog_digests(row for row in rows if row[0] == "function")
+                now = (now - functions) | {(name, recorded.get(name, definition)) for name, definition in functions}
             lives += [(alive.pop(each), migration.version, each) for each in alive.keys() - now]
             alive |= dict.fromkeys(now - alive.keys(), migration.version)
     lives += [(since, 0, each) for each, since in alive.items()]

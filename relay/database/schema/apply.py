@@ -1,4 +1,4 @@
-"""Applies migrations in order, and retries each migration if it times out on a lock."""
+"""Applies migrations in order, and retries each transaction if it times out on a lock."""
 
 import asyncio
 import contextlib
@@ -16,6 +16,8 @@ from relay.database.schema.upgrade import (
     CORRECTIONS_MIGRATION,
     CREATE_MIGRATION_TABLE,
     FINITE_TIMES_MIGRATION,
+    function_statements,
+    group_by_transaction,
     lock_statements,
     record_statement,
     required_locks,
@@ -51,14 +53,12 @@ async def apply_all(
     async with worker.transaction(role=owner) if is_new else contextlib.nullcontext():
         async with worker.transaction(role=owner) as connection:
             await connection.execute(CREATE_MIGRATION_TABLE)
-        for migration in missing:
-            files = with_correction(migration, missing)
-            change = functools.partial(_apply, worker, owner, files, report, one_login=one_login)
-            await retry_on_lock_timeout(worker, migration.name, change, *required_locks(files))
+        for group in group_by_transaction(missing):
+            change = functools.partial(_apply, worker, owner, group, missing, report, one_login=one_login)
+            await retry_on_lock_timeout(worker, _name_range(group), change, *required_locks(_files(group, missing)))
         if is_new:
             await connection.execute(b";\n".join([SQL["compression_enable"], SQL["stamp_new_outbox"]]))
-    first, last = missing[0].name, missing[-1].name
-    report(f"applied {first}" if first == last else f"applied {first} to {last} ({len(missing)} migrations)")
+    report(f"applied {_name_range(missing)}" + (f" ({len(missing)} migrations)" if missing[1:] else ""))
     if missing[0].version > 1 and any(m.name == CORRECTIONS_MIGRATION for m in missing):
         await _report_held_captures(worker, owner, report)
 
@@ -72,39 +72,55 @@ async def _report_held_captures(worker: MigrationConnection, owner: str, report:
             )
 
 
-async def _apply(
-    worker: MigrationConnection, owner: str, files: list[Migration], report: Callable[[str], None], *, one_login: bool
-) -> None:
-    """Applies the migration `files[0]`, and records it in outbox.migration.
+def _name_range(migrations: list[Migration]) -> str:
+    return f"{migrations[0].name} to {migrations[-1].name}" if migrations[1:] else migrations[0].name
 
-    Any other files are later migrations that correct it. They run in the same transaction, but are not recorded.
+
+def _files(group: list[Migration], missing: list[Migration]) -> list[Migration]:
+    return [file for migration in group for file in with_correction(migration, missing)]
+
+
+async def _apply(
+    worker: MigrationConnection,
+    owner: str,
+    group: list[Migration],
+    missing: list[Migration],
+    report: Callable[[str], None],
+    *,
+    one_login: bool,
+) -> None:
+    """Applies `group`, which is one transaction's share of the `missing` migrations, and records it.
 
     If `one_login` is true, statements that refer to the relay's roles are omitted.
     """
-    migration = files[0]
-    texts = [strip_role_statements(file.sql) if one_login else file.sql for file in files]
+
+    def text(file: Migration) -> bytes:
+        return strip_role_statements(file.sql) if one_login else file.sql
+
+    files, statements = _files(group, missing), []
     try:
-        if migration.name == FINITE_TIMES_MIGRATION:
+        if group[0].name == FINITE_TIMES_MIGRATION:
             await _make_times_finite(worker, owner, report)
-        if migration.transactional:
-            async with worker.transaction(role=owner) as connection:
-                # Record the migration first, so that the primary key stops a concurrent process even if the advisory
-                # lock was lost.
-                await connection.execute(record_statement(migration))
-                # Send all statements in one message, so that tables stay locked for only one extra round trip.
-                statements = [*lock_statements(files), *statements_before(migration), *texts]
-                await connection.execute(b";\n".join(statements))
+        if group[0].transactional:
+            statements += lock_statements(files)
+            for file in files:
+                statements += [*statements_before(file), text(file)]
         else:
             # A non-transactional migration is safe to rerun: it drops any half-built index before building it.
-            await worker.run_autocommit(texts[0], role=owner)
-            async with worker.transaction(role=owner) as connection:
-                await connection.execute(record_statement(migration))
+            await worker.run_autocommit(text(group[0]), role=owner)
+        if group[-1] is missing[-1]:
+            statements += function_statements(missing[0].version - 1, missing[-1].version)
+        async with worker.transaction(role=owner) as connection:
+            # Record the migrations first, so that the primary key stops a concurrent process even if the advisory lock
+            # was lost. Send all statements in one message, so that tables stay locked for only one extra round trip.
+            await connection.execute(b";\n".join([*map(record_statement, group), *statements]))
     except _LOCK_ERRORS:
         raise
     except errors.Error as error:
+        name = _name_range(group)
         if worker.connection.broken:
-            raise DatabaseUnavailableError(f"the connection was lost during {migration.name}: {error}") from error
-        raise SchemaError(f"{migration.name}: {_describe_error(error)}") from error
+            raise DatabaseUnavailableError(f"the connection was lost during {name}: {error}") from error
+        raise SchemaError(f"{name}: {_describe_error(error)}") from error
 
 
 async def retry_on_lock_timeout(

@@ -1,5 +1,6 @@
 """Infers a schema's migration version from its objects, using history.txt, which `make generate` writes."""
 
+import functools
 import hashlib
 import importlib.resources
 from collections.abc import Iterable
@@ -19,18 +20,23 @@ def catalog_digests(rows: Iterable[tuple[object, ...]]) -> set[tuple[str, str]]:
     }
 
 
+def recorded_digests(version: int) -> set[tuple[str, str]]:
+    """Returns the `catalog_digests` of a schema at this version."""
+    return {digests for digests, since, until in _lifespans() if since <= version and not 0 < until <= version}
+
+
 def detect_version(rows: Iterable[tuple[object, ...]], *, below: int) -> int | None:
     """Returns the highest version less than `below` whose objects exactly match these rows of catalog.sql, or None."""
-    lines = (importlib.resources.files("relay.database.schema") / "history.txt").read_text().splitlines()
-    lifespans = [
-        (name, definition, int(since), int(until) or below) for name, definition, since, until in map(str.split, lines)
-    ]
-    names = {name for name, *_ in lifespans}
+    names = {name for (name, _), *_ in _lifespans()}
     actual = {digests for digests in catalog_digests(rows) if digests[0] in names}
-    for version in range(below - 1, 0, -1):
-        if actual == {(name, definition) for name, definition, since, until in lifespans if since <= version < until}:
-            return version
-    return None
+    return next((version for version in range(below - 1, 0, -1) if actual == recorded_digests(version)), None)
+
+
+@functools.cache
+def _lifespans() -> list[tuple[tuple[str, str], int, int]]:
+    """Returns (hashes, version that introduces them, version that ends them) tuples. The last is 0 if still current."""
+    lines = (importlib.resources.files("relay.database.schema") / "history.txt").read_text().splitlines()
+    return [((name, definition), int(since), int(until)) for name, definition, since, until in map(str.split, lines)]
 
 
 def _digest(text: str) -> str:

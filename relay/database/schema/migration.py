@@ -11,7 +11,7 @@ from typing import Literal
 
 from relay.errors import SchemaError
 
-_HEADER = re.compile(r"^-- (old replicas|transaction): +(.*)$", re.MULTILINE)
+_HEADER = re.compile(r"^-- (old replicas|oldest release|transaction): +(.*)$", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +19,8 @@ class Migration:
     """One file of `schema/migrations/`.
 
     If `transactional` is false, each statement commits separately, as CREATE INDEX CONCURRENTLY requires.
+
+    `oldest_release`, such as "1.21", makes the migration fail while a replica of an older release uses the database.
     """
 
     version: int
@@ -26,6 +28,7 @@ class Migration:
     sql: bytes
     old_replicas_may_run: bool
     transactional: bool
+    oldest_release: str | None = None
 
     @property
     def checksum(self) -> str:
@@ -47,7 +50,7 @@ def load_migrations(folder: Traversable | None = None) -> tuple[Migration, ...]:
 
     Raises SchemaError if the name or header of a file breaks the rules in docs/development.md.
     """
-    folder = folder or _folder()
+    folder = folder or schema_folder() / "migrations"
     files = sorted((f for f in folder.iterdir() if f.name.endswith(".sql")), key=lambda f: f.name)
     migrations = tuple(_parse(file.name, file.read_bytes()) for file in files)
     if [m.version for m in migrations] != list(range(1, len(migrations) + 1)):
@@ -61,10 +64,11 @@ def known_migrations() -> tuple[Migration, ...]:
     return load_migrations()
 
 
-def _folder() -> Traversable:
+def schema_folder() -> Traversable:
+    """Returns the directory that contains the schema files and the directory `migrations`."""
     # In a wheel, the files are inside the package. In a source checkout, they are next to it.
-    packaged = importlib.resources.files("relay") / "_migrations"
-    return packaged if packaged.is_dir() else Path(__file__).parents[3] / "schema" / "migrations"
+    packaged = importlib.resources.files("relay") / "_schema"
+    return packaged if packaged.is_dir() else Path(__file__).parents[3] / "schema"
 
 
 def _parse(name: str, sql: bytes) -> Migration:
@@ -80,6 +84,7 @@ def _parse(name: str, sql: bytes) -> Migration:
         sql=sql,
         old_replicas_may_run=header["old replicas"] == "may run",
         transactional=header["transaction"] == "one",
+        oldest_release=header.get("oldest release"),
     )
 
 

@@ -7,9 +7,11 @@ The build of outbox-producer runs this module without the relay's dependencies i
 """
 
 import functools
+import itertools
 import re
 from collections.abc import Collection, Sequence
 
+from relay.database.schema.functions import LAST_VERSION_WITH_BODIES, changed_functions
 from relay.database.schema.migration import Migration, load_migrations
 from relay.database.schema.objects import objects_setting
 from relay.database.schema.single_login import strip_role_statements
@@ -58,6 +60,7 @@ _RECORD = "INSERT INTO outbox.migration (version, name, checksum, old_replicas_m
 _SET_TABLES = "SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}"
 _SET_OBJECTS = "SET LOCAL outbox.objects = {}"
 _SET_ONE_LOGIN = "SET LOCAL outbox.one_login = {}"
+_SET_OLDEST_RELEASE = "SET LOCAL outbox.oldest_release = {}"
 _SET_RANGE = "SET LOCAL outbox.after = {}; SET LOCAL outbox.last = {}"
 # The script repairs object ownership as far as its user is permitted, and then switches to the owner's role.
 # _BECOME_LOGIN restores the original role for the tool that runs the script. If the tool does not use a transaction,
@@ -125,11 +128,13 @@ def lock_statements(migrations: Sequence[Migration]) -> list[bytes]:
 
 
 def required_locks(migrations: Sequence[Migration]) -> tuple[set[str], set[str]]:
-    """Like `tables_to_lock`, but includes the lock that prevents a deadlock with producers."""
+    """Like `tables_to_lock`, but includes the locks that the migration files do not take themselves."""
     tables, exclusive = tables_to_lock(migrations)
     # A producer's INSERT into outbox.job reads these tables, so outbox.job must be locked first.
     if exclusive & {"destination", "endpoint"}:
         tables.add("job")
+    if any(migration.oldest_release for migration in migrations):
+        tables.add("replica")
     return tables, exclusive
 
 
@@ -142,11 +147,20 @@ def table_lock_statements(tables: Collection[str], exclusive: Collection[str]) -
 
 
 def statements_before(migration: Migration) -> list[bytes]:
-    """Returns the statements that prepare existing data and user objects. They run just before the migration file."""
+    """Returns the statements that check and prepare an existing outbox. They run just before the migration file."""
     return [
+        *_reject_older_replicas(migration),
         *_keep_dependents(migration),
         *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS_MIGRATION else []),
     ]
+
+
+def _reject_older_replicas(migration: Migration) -> list[bytes]:
+    if migration.oldest_release is None:
+        return []
+    set_statement = _with_literals(_SET_OLDEST_RELEASE, migration.oldest_release)
+    # As one statement, the check sees the setting even if a tool runs the script without a transaction.
+    return [_QUOTED.removesuffix(b";") % b";\n".join([set_statement, SQL["reject_older_replicas"]])]
 
 
 def _keep_dependents(migration: Migration) -> list[bytes]:
@@ -156,6 +170,29 @@ def _keep_dependents(migration: Migration) -> list[bytes]:
         return []
     set_statement = _with_literals(_SET_FUNCTION, function, f"{function}_before_{migration.version:04}")
     return [set_statement, SQL["create_forwarder"]]
+
+
+def function_statements(after: int, last: int) -> list[bytes]:
+    """Returns the statements that install the functions of version `last`. They follow that migration's file."""
+    functions = changed_functions(after, last)
+    statements = [function.statement for function in functions]
+    # outbox.prepare_capture contains the functions of schema outbox_capture.
+    if any(function.name == "outbox.prepare_capture" for function in functions):
+        statements.append(SQL["renew_captures"])
+    return statements
+
+
+def group_by_transaction(pending: Sequence[Migration]) -> list[list[Migration]]:
+    """Splits the migrations into the groups that `relay migrate` commits together.
+
+    A migration that contains its own function bodies commits alone, which keeps its locks short. Later migrations share
+    a transaction, because this release has only the functions of the last one. If they committed separately, a failure
+    would leave a schema version with the wrong functions, which the release with that version would never replace.
+    """
+    groups = itertools.groupby(
+        pending, lambda m: None if m.transactional and m.version > LAST_VERSION_WITH_BODIES else m.version
+    )
+    return [list(group) for _, group in groups]
 
 
 def with_correction(migration: Migration, pending: Sequence[Migration]) -> list[Migration]:
@@ -206,6 +243,7 @@ def script_parts(after: int, *, one_login: bool, trusts_roles: bool = False) -> 
             parts += _terminate(statements_before(migration))
         statements = (strip_role_statements(migration.sql) if one_login else migration.sql).strip()
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
+    parts += _terminate(function_statements(after, pending[-1].version))
     if not after:
         parts += _terminate([SQL["compression_enable"], SQL["stamp_new_outbox"]])
     return parts + _terminate([SQL["index_small_outbox"], _BECOME_LOGIN])

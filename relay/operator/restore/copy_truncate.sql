@@ -11,6 +11,6 @@ TRUNCATE outbox.job, outbox.attempt, outbox.delivery, outbox.expiry, outbox.rout
          outbox.destination, outbox.topic, outbox.endpoint_setting, outbox.incident_state, outbox.service_retention,
          outbox.membership, outbox.shared_pause,
          outbox.sync_state, outbox.unlisted_topic, outbox.parked_job,
-         outbox.replica, outbox.replica_topics, outbox.visit, outbox.mutex, outbox.sample, outbox.backlog, outbox.traffic,
+         outbox.replica, outbox.visit, outbox.mutex, outbox.sample, outbox.backlog, outbox.traffic,
          outbox.last_delivery, outbox.last_success, outbox.response, outbox.orphan_queue, outbox.orphan_scan,
          outbox.pruned_history, outbox.pruned_delivery, outbox.pruned_lane, outbox.routed_copy

@@ -180,7 +180,8 @@ async def test_blocked_migration_continues_after_the_lock_is_released(
 
 
 async def test_failing_migration_is_rolled_back_and_named_in_the_error(new_database: str) -> None:
-    with pytest.raises(SchemaError, match=f"{len(NAMES) + 1:04}_broken: division by zero"):
+    await migrate(new_database)
+    with pytest.raises(SchemaError, match=f"^{len(NAMES) + 1:04}_broken: division by zero"):
         await migrate(new_database, append_migration("CREATE TABLE outbox.half (); SELECT 1 / 0;", name="broken"))
     async with connected(new_database) as connection:
         assert await value(connection, "SELECT to_regclass('outbox.half') IS NULL")

@@ -1,4 +1,6 @@
-"""The migration that ends support for replicas before release 1.20.0."""
+"""The migrations that end support for the replicas of older releases."""
+
+import re
 
 import psycopg
 import pytest
@@ -12,57 +14,70 @@ from tests.support.queries import value
 from tests.support.schema.rows import connected
 
 BEFORE = 76
+# The last schema version before each of these migrations, and a release that the migration rejects.
+GUARDS = pytest.mark.parametrize(("before", "release"), [(BEFORE, "1.9.3"), (89, "1.20.0")])
 REPLICA = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
              VALUES ('one', %s, now(), now() + %s::interval, '{}')"""
 VISIT = """INSERT INTO outbox.visit (seen_by, version, seen_at, every_s, destinations, endpoints)
            VALUES ('one', %s, now() + %s::interval, 600, '{}', false)"""
-# A replica of release 1.20.0 records the previous visitor like this.
+# A replica records the previous visitor like this.
 EARLIER_VISIT = """
 INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints, findings)
-VALUES ('two', '1.20.0', 600, '{}', false, jsonb_build_object('one', jsonb_build_object(
+VALUES ('two', '1.21.0', 600, '{}', false, jsonb_build_object('one', jsonb_build_object(
             'name', 'one', 'version', %s::text, 'until', extract(epoch FROM now() + %s::interval) + 1230)))
 """
 
 
 @pytest.fixture
-async def owner(new_database):
-    await migrate(new_database, load_migrations()[:BEFORE])
+def before():
+    return BEFORE
+
+
+@pytest.fixture
+async def owner(new_database, before):
+    await migrate(new_database, load_migrations()[:before])
     async with connected(new_database) as connection:
         yield connection
 
 
+@GUARDS
 @pytest.mark.parametrize("record", [REPLICA, VISIT, EARLIER_VISIT], ids=["running", "visiting", "visited earlier"])
-async def test_migration_is_rejected_while_an_older_replica_uses_the_database(new_database, owner, record):
-    await owner.execute(record, ["1.9.3", "0 s"])
+async def test_migration_is_rejected_while_an_older_replica_uses_the_database(
+    new_database, owner, record, before, release
+):
+    await owner.execute(record, [release, "0 s"])
     async with keep_replicas_alive(new_database):
-        with pytest.raises(SchemaError, match=r"one \(1\.9\.3\); stop them"):
+        with pytest.raises(SchemaError, match=re.escape(f"one ({release}); stop them")):
             await migrate(new_database)
-    assert await value(owner, "SELECT max(version) FROM outbox.migration") == BEFORE
+    assert await value(owner, "SELECT max(version) FROM outbox.migration") == before
 
 
-async def test_script_is_rejected_while_an_older_replica_uses_the_database(owner):
-    await owner.execute(VISIT, ["1.19.1", "0 s"])
-    with pytest.raises(psycopg.errors.ObjectInUse, match=r"one \(1\.19\.1\); stop them"):
-        await owner.execute(build_script(BEFORE).encode())
+@GUARDS
+async def test_script_is_rejected_while_an_older_replica_uses_the_database(owner, before, release):
+    await owner.execute(VISIT, [release, "0 s"])
+    with pytest.raises(psycopg.errors.ObjectInUse, match=re.escape(f"one ({release}); stop them")):
+        await owner.execute(build_script(before).encode())
 
 
-async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_database, owner):
-    await owner.execute(VISIT, ["1.19.1", "0 s"])
+@GUARDS
+async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_database, owner, release):
+    await owner.execute(VISIT, [release, "0 s"])
     with pytest.raises(SchemaError) as raised:
         await migrate(new_database)
     await owner.execute(str(raised.value).partition("or run: ")[2].encode())
     assert await migrate(new_database)
 
 
-async def test_migration_accepts_supported_replicas_and_expired_records(new_database, owner):
+@pytest.mark.parametrize(("before", "supported"), [(BEFORE, "1.20.0"), (89, "1.21.0")])
+async def test_migration_accepts_supported_replicas_and_expired_records(new_database, owner, before, supported):
     for name, version, seen in [
         ("killed", "1.19.1", "-16 s"),
         ("clock set back", "0.1.0", "1 h"),
-        ("b", "1.20.0", "0"),
+        ("b", supported, "0"),
     ]:
         await owner.execute(REPLICA.replace("'one'", "%s"), [name, version, seen])
     await owner.execute(VISIT, ["1.19.1", "-21 min"])
-    assert await migrate(new_database)
+    assert await migrate(new_database, load_migrations()[: before + 1])
 
 
 async def test_migration_clears_an_idle_flag_that_would_never_expire(new_database, owner):

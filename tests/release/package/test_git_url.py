@@ -18,7 +18,7 @@ git tag v1
 WITHOUT_DEPENDENCIES = 'pip() { command pip "$@" --no-deps; }\n'
 INSTALLED = """
 python -c 'import outbox_producer, outbox_receiver'
-ls environment/bin/relay environment/lib/*/site-packages/relay/_migrations/0001_job.sql
+ls environment/bin/relay environment/lib/*/site-packages/relay/_schema/migrations/0001_job.sql
 """
 
 

@@ -36,7 +36,7 @@ def metadata(built: Distributions) -> Message:
 
 
 def test_wheel_contains_every_migration(built: Distributions) -> None:
-    assert {f"relay/_migrations/{name}" for name in MIGRATIONS} <= in_wheel(built)
+    assert {f"relay/_schema/migrations/{name}" for name in MIGRATIONS} <= in_wheel(built)
 
 
 def test_wheel_contains_every_sql_statement(built: Distributions) -> None:

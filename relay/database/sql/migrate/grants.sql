@@ -95,7 +95,7 @@ BEGIN
     GRANT SELECT ON SEQUENCE outbox.job_id_seq, outbox.operation_id_seq, outbox.replay_id_seq TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.route_unrouted, outbox.longest_wait_s, outbox.write_event,
                               outbox.reserve_ids, outbox.copy_jobs, outbox.needed_since, outbox.undo_backfill,
-                              outbox.failure_state, outbox.has_older_replica, outbox.pruned_until,
+                              outbox.failure_state, outbox.pruned_until,
                               outbox.record_deletions, outbox.last_older_copy, outbox.newest_jobs
        TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.subscribers, outbox.pruned_until, outbox.newest_jobs TO outbox_reader;
