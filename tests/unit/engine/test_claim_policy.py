@@ -425,7 +425,7 @@ def test_claims_for_a_backlog_start_where_the_poll_found_a_job_only_if_claims_ar
     assert start(replica.claim(found=8)) == after
 
 
-# Parked destinations, which are waiting for a connection slot
+# Destinations that are waiting for a connection slot
 
 
 def test_destination_waiting_for_a_slot_gets_no_claim_until_it_is_woken() -> None:
@@ -446,11 +446,11 @@ def test_polls_wake_a_destination_waiting_for_a_slot_only_once_per_minute() -> N
     assert turns == [0, 61]
 
 
-@pytest.mark.parametrize(("parked", "known"), [(100, 0), (101, 101)])
+@pytest.mark.parametrize(("waiting", "known"), [(100, 0), (101, 101)])
 def test_polls_skip_known_backlogs_only_if_over_100_destinations_are_waiting_for_a_slot(
-    parked: int, known: int
+    waiting: int, known: int
 ) -> None:
-    in_line = {f"shop-{number}" for number in range(parked)}
+    in_line = {f"shop-{number}" for number in range(waiting)}
     replica = Replica([replace(SHOP, name=name) for name in in_line], free=0, in_line=in_line)
     assert (list(replica.policy.due_claims()), replica.policy.known_backlogs()) == ([], [])
     for name in in_line:
