@@ -9,6 +9,7 @@ Run with `make test-upgrade` and `make nightly ONLY=upgrades`.
 
 import asyncio
 import random
+import time
 from pathlib import Path
 
 import psycopg
@@ -45,6 +46,7 @@ class Producers:
         self.committed = []
         self.warnings = []
         self.stopping = False
+        self.longest_insert_s = 0.0
         self._dsn, self._topics, self._lock_timeout = dsn, topics, lock_timeout
 
     async def produce(self, name):
@@ -56,7 +58,9 @@ class Producers:
             while not self.stopping:
                 key = f"{name}-{len(self.committed)}"
                 async with connection.transaction():
+                    started = time.monotonic()
                     await connection.execute(INSERT, (rng.choice(self._topics), f"{name}-{rng.randrange(8)}", key))
+                    self.longest_insert_s = max(self.longest_insert_s, time.monotonic() - started)
                     await connection.execute("SELECT pg_sleep(%s)", [rng.uniform(0.01, 0.15)])
                 self.committed.append(key)
 
@@ -96,7 +100,7 @@ UPGRADES = [
 @pytest.mark.parametrize("lock_timeout", ["30s", pytest.param("1s", marks=pytest.mark.timed)])
 @pytest.mark.parametrize(("commit", "schema", "upgrade"), UPGRADES)
 async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_jobs(
-    sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout
+    sandbox, tmp_path, new_database, receiver: Receiver, commit, schema, upgrade, lock_timeout, report
 ):
     old = await asyncio.to_thread(release_installation, commit, sandbox, tmp_path, new_database, fresh=False)
     (tmp_path / "new").mkdir()
@@ -132,6 +136,7 @@ async def test_earlier_release_is_migrated_under_load_without_errors_or_lost_job
             await more_are_delivered()
             producers.stopping = True
 
+        report(f"from schema {schema}, the longest INSERT took {producers.longest_insert_s:.2f} s")
         assert (await compare_schema_version(new_database)).status == "same"
         assert producers.warnings == []
         unrouted = "SELECT count(*) FROM outbox.job WHERE status = 'unrouted' AND topic <> 'stored.unrouted'"

@@ -11,10 +11,10 @@ import pytest
 from relay import __version__
 from relay.database.schema.migrate import migrate
 from relay.local.sandbox import Sandbox
-from tests.stress.rollout.build import NAME, VERSION, build_next_version
 from tests.stress.rollout.load import logged_problems, start_load
 from tests.support import oracle
 from tests.support.installation import Installation, Replica
+from tests.support.next_release import NAME, VERSION, build_next_version
 from tests.support.queries import counts
 from tests.support.receiver import Receiver
 

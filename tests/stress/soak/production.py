@@ -11,7 +11,6 @@ import aiohttp
 from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
-from tests.stress.rollout.build import build_next_version
 from tests.stress.soak.application import Application
 from tests.stress.soak.phases import TENANTS
 from tests.stress.soak.prometheus import Prometheus
@@ -19,6 +18,7 @@ from tests.stress.soak.receivers import SECRETS, Receivers
 from tests.stress.soak.replicas import REPLICAS, Replicas
 from tests.support.databases import run
 from tests.support.installation import Installation
+from tests.support.next_release import build_next_version
 from tests.support.pooler import pgbouncer
 from tests.support.ports import free_port
 from tests.support.standby import ReplicationPair, replication_pair
