@@ -61,12 +61,14 @@ class ForkedProcess:
         self.args = arguments
         self.returncode: int | None = None
         self._reading = threading.Lock()
+        request = {"arguments": list(arguments), "environment": guard_environment(environment), "folder": str(folder)}
+        # Once the server has the channel, it blocks until it can read this line.
+        line = json.dumps(request).encode() + b"\n"
         self._channel, theirs = socket.socketpair()
         with theirs, Path(os.devnull).open() as null:
             streams = [null.fileno() if stdin is None else stdin, stdout, stderr]
             socket.send_fds(_warm(release), [b"!"], [theirs.fileno(), *streams])
-        request = {"arguments": list(arguments), "environment": guard_environment(environment), "folder": str(folder)}
-        self._channel.sendall(json.dumps(request).encode() + b"\n")
+        self._channel.sendall(line)
         self.pid = self._read()
 
     def poll(self) -> int | None:

@@ -11,6 +11,7 @@ import gc
 import importlib
 import json
 import os
+import select
 import signal
 import socket
 import struct
@@ -32,43 +33,84 @@ def serve(modules: Iterable[str], main: Callable[[], object]) -> None:
         importlib.import_module(name)
     gc.freeze()
     gc.enable()
-    with socket.socket(fileno=os.dup(0)) as owner:
-        while descriptors := socket.recv_fds(owner, 1, 4)[1]:
-            if os.fork() == 0:
-                owner.close()
-                _supervise(socket.socket(fileno=descriptors[0]), descriptors[1:], main)
-            for descriptor in descriptors:
-                os.close(descriptor)
-            with contextlib.suppress(ChildProcessError):
-                while os.waitpid(-1, os.WNOHANG)[0]:
-                    pass
+    with contextlib.closing(_Supervisor()) as supervisor:
+        forked = supervisor.run()
+    if forked:
+        _become(*forked, main)
 
 
-def _supervise(channel: socket.socket, streams: list[int], main: Callable[[], object]) -> NoReturn:
-    """Runs one command as a child and reports its exit code. Kills it if the owner closes the channel or dies."""
-    try:
-        with channel.makefile() as lines:
-            request = json.loads(lines.readline())
-        pid = os.fork()
-        if pid == 0:
+class _Supervisor:
+    """Forks the commands and reports their exit codes. Kills a command if the owner closes its channel or dies.
+
+    One loop supervises all commands, because forking a supervisor for each would cost a third of a short command's CPU.
+    """
+
+    def __init__(self) -> None:
+        self._owner = socket.socket(fileno=os.dup(0))
+        self._exits, self._wakeup = socket.socketpair()
+        self._wakeup.settimeout(0)
+        signal.set_wakeup_fd(self._wakeup.fileno())
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        #: The channel of each running command, by process id.
+        self._channels: dict[int, socket.socket] = {}
+
+    def run(self) -> tuple[dict[str, Any], list[int]] | None:
+        """Returns the request and the streams in each forked process, and None in the server when the owner is gone."""
+        while True:
+            ready, _, _ = select.select([self._owner, self._exits, *self._channels.values()], [], [])
+            for pid in [pid for pid, channel in self._channels.items() if channel in ready]:
+                self._kill(pid)
+            if self._exits in ready:
+                self._exits.recv(4096)
+                self._report_exits()
+            if self._owner not in ready:
+                continue
+            if not (descriptors := socket.recv_fds(self._owner, 1, 4)[1]):
+                for pid in list(self._channels):
+                    self._kill(pid)
+                return None
+            if request := self._fork(socket.socket(fileno=descriptors[0])):
+                return request, descriptors[1:]
+            for stream in descriptors[1:]:
+                os.close(stream)
+
+    def close(self) -> None:
+        """Restores the signal handling and closes every socket, so that a command inherits none of them."""
+        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        signal.set_wakeup_fd(-1)
+        for each in (self._owner, self._exits, self._wakeup, *self._channels.values()):
+            each.close()
+
+    def _fork(self, channel: socket.socket) -> dict[str, Any] | None:
+        """Returns the request in the forked process, and None in the server."""
+        with channel.makefile("rb") as lines:
+            line = lines.readline()
+        if not line.endswith(b"\n"):  # the owner has died
             channel.close()
-            _become(request, streams, main)
-        for stream in streams:
-            os.close(stream)
-        threading.Thread(target=_kill_when_closed, args=(channel, pid), daemon=True).start()
-        with contextlib.suppress(ConnectionError):
-            channel.sendall(INT_STRUCT.pack(pid))
-        status = os.waitpid(pid, 0)[1]
-        channel.sendall(INT_STRUCT.pack(os.waitstatus_to_exitcode(status)))
-    finally:
-        os._exit(0)
+            return None
+        pid = os.fork()
+        self._channels[pid] = channel
+        if pid == 0:
+            return json.loads(line)
+        _send(channel, pid)
+        return None
 
-
-def _kill_when_closed(channel: socket.socket, pid: int) -> None:
-    with contextlib.suppress(ConnectionError):
-        channel.recv(1)
-    with contextlib.suppress(ProcessLookupError):
+    def _kill(self, pid: int) -> None:
+        self._channels.pop(pid).close()
         os.kill(pid, signal.SIGKILL)
+
+    def _report_exits(self) -> None:
+        with contextlib.suppress(ChildProcessError):
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                pid, status = ended
+                if channel := self._channels.pop(pid, None):
+                    with channel:
+                        _send(channel, os.waitstatus_to_exitcode(status))
+
+
+def _send(channel: socket.socket, number: int) -> None:
+    with contextlib.suppress(ConnectionError):
+        channel.sendall(INT_STRUCT.pack(number))
 
 
 def _become(request: dict[str, Any], streams: list[int], main: Callable[[], object]) -> NoReturn:
