@@ -84,6 +84,12 @@ test: $(READY) ## run the core tests, like plain `pytest` (ARGS=tests/integratio
 test-slow: $(READY) ## run the slower integration and system tests (.ci/with lists the Debian packages they need)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
+# The two halves of test-slow, which .ci/run starts together.
+test-system: SUITES := tests/system
+test-integration: SUITES := $(filter-out tests/system,$(SUITES))
+test-system test-integration: WORKERS = 3
+test-system test-integration: test-slow
+
 lint: $(READY) ## check style, types, imports and migrations, and verify that generated files are up to date
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .

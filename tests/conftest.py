@@ -1,8 +1,10 @@
 """Shared fixtures: one PostgreSQL server per test process, and a migrated database that is emptied between tests."""
 
+import fcntl
+import functools
 import gc
 import signal
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
 from itertools import count
 from pathlib import Path
 
@@ -25,8 +27,9 @@ from tests.support.receiver import Receiver
 from tests.support.template_cache import FOLDER_VARIABLE, cache_templates
 
 #: The order in which test directories run. Slow tests run first, so that the workers finish at about the same time. The
-#: receiver tests run late, because their replica keeps polling until the session ends.
-ORDER = {"guarantees": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
+#: growth tests are one file that occupies a worker for minutes. The receiver tests run late, because their replica
+#: keeps polling until the session ends.
+ORDER = {"integration/growth": 0, "guarantees": 1, "system": 1, "integration": 2, "system/receivers": 3, "unit": 4}
 STRESS = Path(__file__).with_name("stress")
 
 # One test file loads this package as a plugin, which would fail if another file had already imported it normally.
@@ -54,16 +57,27 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, object]:
+    """Lets one worker at a time import a test file, so that only the first compiles it and its imports."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Sorts the tests by ORDER. If RELAY_TEST_POOLER is set, deselects the tests that would not use the pooler."""
 
-    def place(item: pytest.Item) -> int:
-        tier, folder, *_ = item.path.relative_to(Path(__file__).parent).parts
+    @functools.cache
+    def place(file: Path) -> int:
+        tier, folder, *_ = file.relative_to(Path(__file__).parent).parts
         return ORDER.get(f"{tier}/{folder}", ORDER.get(tier, 0))
 
     if POOLER:
         items[:] = [item for item in items if "pooled" in item.fixturenames]
-    items.sort(key=place)
+    items.sort(key=lambda item: place(item.path))
 
 
 @pytest.fixture(scope="session", autouse=True)

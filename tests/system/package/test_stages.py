@@ -209,7 +209,7 @@ def test_ci_run_ends_with_the_pytest_summary_unless_a_stage_failed(tmp_path: Pat
 def test_ci_run_lists_the_30_slowest_tests_of_all_stages(tmp_path: Path) -> None:
     lines = [f"{seconds}.50s call     test_{seconds}" for seconds in range(40, 0, -1)]
     (tmp_path / "test.txt").write_text("\n".join(lines[::2]))
-    (tmp_path / "test-slow.txt").write_text("\n".join(lines[1::2]))
-    targets = "test test-slow:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
-    done = run_ci(tmp_path, targets, "test", "test-slow")
+    (tmp_path / "test-system.txt").write_text("\n".join(lines[1::2]))
+    targets = "test test-system:\n\techo $$PYTEST_ADDOPTS | grep -q ^--durations=30 && cat $@.txt\n"
+    done = run_ci(tmp_path, targets, "test", "test-system")
     assert "\n".join(["the 30 slowest tests:", *lines[:30], "", "stage"]) in done.stdout
