@@ -122,6 +122,9 @@ test-upgrade: $(READY) ## test upgrades from earlier releases while their replic
 nightly: ## run the checks that .ci/run omits (requires root on Debian 12; ONLY='packaging chaos' selects groups or stages)
 	@bash .ci/nightly $(ONLY)
 
+release-check: ## run the nightly stages that a release must pass (requires root on Debian 12; ONLY= selects stages)
+	@SCOPE=release bash .ci/nightly $(ONLY)
+
 extended: ## run the nightly stages at full length, plus all benchmarks (takes hours; ONLY= selects groups or stages)
 	@LENGTH=full bash .ci/nightly $(ONLY)
 

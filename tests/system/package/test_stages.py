@@ -20,6 +20,9 @@ stage failing 60 sh -c 'exit 3'
 stage last 60 make last
 """
 LANES = "one() {{\n{}\n}}\ntwo() {{\n{}\n}}\nside_by_side one two"
+PRINT_STAGE = """
+stage() { [[ $chosen != *" $1 "* ]] || echo "planned $1 $( ((${labelled:-0})) && echo shared || echo alone)"; }
+"""
 HANGING = """
 import ctypes, os
 def wait_for_ever():
@@ -138,6 +141,26 @@ def test_every_nightly_stage_belongs_to_exactly_one_group() -> None:
     defined = re.findall(r"^ *stage (\S+)", script, re.MULTILINE)
     assert defined
     assert sorted(grouped) == sorted(set(defined)) == sorted(defined)
+
+
+def planned_stages(folder: Path, target: str) -> dict[str, str]:
+    """Runs a target with the real `.ci/nightly`, but no command. Returns whether each stage is `alone` or `shared`."""
+    project(folder, "")
+    shutil.copy(ROOT / ".ci/nightly", folder / ".ci")
+    (folder / ".ci/stages").write_text(text(".ci/stages") + PRINT_STAGE)
+    output = subprocess.check_output(["make", target], cwd=folder, text=True)
+    return dict(re.findall(r"^planned (\S+) (\w+)$", output, re.MULTILINE))
+
+
+def test_release_check_runs_its_stages_and_those_that_assert_on_timing_run_alone(tmp_path: Path) -> None:
+    alone = ["packages", "install", "chaos", "faults", "failover", "rollout"]
+    shared = ["upgrades", "interleavings", "functional", "matrix", "pooled", "crashes", "cluster", "chart"]
+    assert planned_stages(tmp_path, "release-check") == dict.fromkeys(alone, "alone") | dict.fromkeys(shared, "shared")
+
+
+def test_nightly_runs_every_stage_that_has_a_short_form(tmp_path: Path) -> None:
+    defined = set(re.findall(r"^ *stage (\S+)", text(".ci/nightly"), re.MULTILINE))
+    assert defined - planned_stages(tmp_path, "nightly").keys() == {"model-check", "incident", "benchmarks"}
 
 
 @pytest.mark.parametrize("script", [".ci/nightly", "tools/pooled.sh"])
