@@ -24,7 +24,7 @@ MIN_CREDENTIAL_LENGTH = 12  # a word of at least this length is treated as a pos
 # responses.
 MIN_SECRET_LENGTH = 6
 
-_PLACEHOLDER = b"[withheld]"
+PLACEHOLDER = b"[withheld]"
 _MAX_BYTES = 4096  # size limit of outbox.attempt.response; redaction can make a body longer
 _MAX_ESCAPE_LAYERS = 3  # levels of nested escaping to undo, such as a URL in JSON in HTML
 _MIN_ENCODED_LENGTH = 4  # a shorter hex or base64 string would match almost any text
@@ -104,7 +104,7 @@ def redact(body: bytes, redactions: Iterable[str]) -> bytes:
     kept_from = 0
     for start, end in sorted(spans):
         if start > kept_from or not parts:
-            parts += [body[kept_from:start], _PLACEHOLDER]
+            parts += [body[kept_from:start], PLACEHOLDER]
         kept_from = max(kept_from, end)
     return b"".join([*parts, body[kept_from:]])[:_MAX_BYTES]
 

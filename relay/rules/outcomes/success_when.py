@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+import webencodings
+
 from relay.model.delivery import BodyCheckError, Response
 from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import (
@@ -17,7 +19,7 @@ from relay.model.filter import (
 )
 from relay.rules.matching.filter_syntax import BODILESS_STATUSES
 from relay.rules.matching.filters import UNREADABLE, matches_predicate, parse_payload, possible_results
-from relay.rules.outcomes.response_body import FOREIGN_BYTES, header_codec, is_utf_8
+from relay.rules.outcomes.response_body import FOREIGN_BYTES, header_encoding
 
 
 class _Body(NamedTuple):
@@ -48,14 +50,19 @@ def find_check(status: int, destination: Destination, template: RequestTemplate)
 def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | None:
     if isinstance(response.full_body, BodyCheckError):
         return response.full_body
-    raw, codec = response.full_body, header_codec(response)
+    raw = response.full_body
     try:
-        declared_text = raw.decode(codec, "replace")
+        declared = header_encoding(response) or webencodings.UTF8
     except LookupError, OSError:  # importing a codec on first use needs a file descriptor
         return BodyCheckError.NOT_TEXT
-    codec = "utf_8" if is_utf_8(raw, is_complete=True) else codec
-    text = raw.decode(codec, "replace")
-    is_intact = text == raw.decode(codec, "ignore") and not FOREIGN_BYTES.search(text.encode())
+    # Servers often declare a default charset although the body is UTF-8, and the check must not fail such a delivery.
+    # Text in another charset is rarely valid UTF-8.
+    text, is_intact = _decode(raw, webencodings.UTF8)
+    declared_text = text
+    if declared is not webencodings.UTF8:
+        declared_text, is_declared_intact = _decode(raw, declared)
+        if not is_intact:
+            text, is_intact = declared_text, is_declared_intact
     body = _Body(raw, text, declared_text, parse_payload(text.strip("\ufeff\0").encode()), is_intact)
     results = possible_results(check.predicate, lambda condition: _condition_results(condition, body))
     if results == {True}:
@@ -66,6 +73,13 @@ def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | Non
         return BodyCheckError.MISMATCH
     lacks_json = is_intact and body.document is UNREADABLE and _has_path(check.predicate)
     return BodyCheckError.NOT_JSON if lacks_json else BodyCheckError.NOT_TEXT
+
+
+def _decode(raw: bytes, encoding: webencodings.Encoding) -> tuple[str, bool]:
+    """Returns the text, and whether it is free of invalid bytes and of signs of another encoding."""
+    text, _ = webencodings.decode(raw, encoding)
+    valid_text, _ = webencodings.decode(raw, encoding, "ignore")
+    return text, text == valid_text and not FOREIGN_BYTES.search(text.encode())
 
 
 def _has_path(predicate: Predicate) -> bool:

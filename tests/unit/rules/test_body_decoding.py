@@ -29,7 +29,7 @@ def check_error(check, body, charset=""):
         ("", "受付", "iso2022_jp", "ISO-2022-JP"),
         ("\ufeff", "受付", "utf-8", ""),
         ("\ufffd", "reçu", "utf-8", "UTF-8"),
-        ("", "reçu", "utf-32-le", "UTF-32LE"),
+        ("", "reçu", "utf-16", ""),
         ("\ufeff", "受付", "utf-16-be", "UTF-16"),
         ("", "reçu", "utf-8", "ISO-8859-1"),
         ("", "“с успехом”", "utf-8", "ISO-8859-1"),
@@ -54,7 +54,9 @@ def test_only_a_positive_contains_passes_on_a_damaged_body(body):
     [
         ("ошибка", "ошибка".encode() + b"\xd0", "ISO-8859-1"),
         ("ошибка", (PROLOG % "windows-1251" + "ошибка").encode("cp1251"), ""),
-        ("ошибка", "ошибка".encode("utf-16"), ""),
+        ("ошибка", "ошибка!".encode("utf-16-le"), ""),
+        ("ошибка", "ошибка".encode("utf-32-le"), "UTF-32LE"),
+        ("失敗", "失敗".encode("cp932"), "cp932"),
         ("失敗", (PROLOG % "ISO-2022-JP" + "失敗").encode("iso2022_jp"), ""),
     ],
 )

@@ -25,17 +25,20 @@ def kept(body: bytes, charset: str, *withheld: str) -> bytes:
         ("错误", "gbk", "gb2312"),
         ("Größe", "utf-16", "utf-16"),
         ("size", "utf-16-be", "UTF-16BE"),
-        ("Größe", "utf-8", "ISO-8859-1"),
-        ("size", "utf-8", "utf-16"),
+        ("\ufeffGröße", "utf-8", "utf8"),
     ],
 )
 def test_response_body_is_stored_as_utf_8(text: str, codec: str, charset: str) -> None:
     assert kept(text.encode(codec), charset).decode() == text
 
 
-@pytest.mark.parametrize("charset", ["utf-8", "unknown", "zlib", "unicode_escape", "idna", "", "shift_jis"])
-def test_body_that_cannot_be_decoded_with_its_charset_is_stored_unchanged(charset: str) -> None:
+@pytest.mark.parametrize("charset", ["utf-8", "unknown", "zlib", "unicode_escape", "idna", "", "iso-2022-kr"])
+def test_body_with_utf_8_or_an_unknown_charset_is_stored_unchanged(charset: str) -> None:
     assert kept(b"\x81\x20\xff\\ud800", charset) == b"\x81\x20\xff\\ud800"
+
+
+def test_invalid_bytes_in_another_charset_are_replaced() -> None:
+    assert kept(b"a\x81 b", "shift_jis").decode() == "a\ufffd b"
 
 
 def test_truncated_multibyte_character_at_the_end_is_dropped() -> None:
@@ -54,6 +57,27 @@ def test_credential_is_redacted_regardless_of_the_declared_charset(charset: str,
 
 def test_non_ascii_credential_is_redacted_in_the_charset_of_the_response() -> None:
     assert kept("not pässwörd".encode("latin-1"), "latin1", "pässwörd") == b"not [withheld]"
+
+
+@pytest.mark.parametrize(
+    ("body", "charset"),
+    [
+        ("not pässwörd".encode("latin-1"), "latin-1"),
+        ("not pässwörd".encode("utf-32-le"), "utf-32le"),
+        ("not pässwörd.".encode("gb18030"), "gbk"),
+        (f"not {SECRET} or pässwörd".encode("utf-16"), "utf-16"),
+    ],
+)
+def test_body_that_could_hide_a_non_ascii_credential_is_withheld(body: bytes, charset: str) -> None:
+    assert kept(body, charset, SECRET, "pässwörd") == b"[withheld]"
+
+
+def test_ascii_body_with_an_unknown_charset_is_stored_despite_a_non_ascii_credential() -> None:
+    assert kept(b"try again", "utf8mb4", "pässwörd") == b"try again"
+
+
+def test_credential_that_is_truncated_inside_a_character_is_redacted() -> None:
+    assert kept("not パスワード".encode("shift_jis")[:-1], "shift_jis", "パスワード") == b"not [withheld]"
 
 
 @given(st.binary(), st.sampled_from(["utf-16", "gb18030", "big5", "euc-kr", "latin1"]) | st.text())
