@@ -10,7 +10,6 @@ import sys
 import tomllib
 from pathlib import Path
 
-from tests.support.pythons import pythons
 from tests.support.repository import ROOT
 
 # Maps our names to uv's resolution strategies. With `lowest-direct`, transitive dependencies get their newest versions,
@@ -70,9 +69,7 @@ def declared() -> set[str]:
 def environment(which: str) -> Path:
     """Creates an environment with the lowest or newest versions, prints the versions, and returns its interpreter."""
     home = ROOT / ".cache/versions" / which
-    # The lowest versions may have no wheels for a new Python.
-    name, python = list(pythons().items())[0 if which == "lowest" else -1]
-    uv("venv", "--clear", "--python", python, home)
+    uv("venv", "--clear", "--python", sys.executable, home)
     fixed, everything = home / "fixed.txt", home / "requirements.txt"
     resolve = ("pip", "compile", "--python", home, "--all-extras", "pyproject.toml", "-o", everything)
     uv(*resolve, "--resolution", RESOLUTIONS[which], "--refresh")
@@ -90,7 +87,7 @@ def environment(which: str) -> Path:
         uv(*resolve, fixed, "--group", "dev", "--override", fixed)
     uv("pip", "install", "--python", home, "--no-deps", "-r", everything)
     uv("pip", "install", "--python", home, "--no-deps", "--no-build-isolation", "-e", ".")
-    print(f"{which}: Python {name.split()[0]},", *direct, flush=True)
+    print(f"{which}:", *direct, flush=True)
     return home / "bin/python"
 
 

@@ -11,7 +11,7 @@ from tests.support.cache import CACHE, ensure_cached
 from tests.support.command import run_relay_sync
 from tests.support.git import git
 from tests.support.installation import Installation
-from tests.support.pythons import install
+from tests.support.pip_install import install
 from tests.support.repository import ROOT
 
 #: Maps each release's commit to the number of its last migration.

@@ -13,7 +13,6 @@ from pathlib import Path
 from relay import __version__
 from tests.release.image import store as image_store
 from tests.release.image.store import BASE, IMAGE, Store, missing_prerequisites
-from tests.support.pythons import pythons
 from tests.support.repository import ROOT
 
 CACHE = ROOT / ".cache/images"
@@ -58,10 +57,9 @@ def _require_tools() -> None:
 
 def _self_contained_python() -> Path:
     # Debian's Python cannot be copied, because its files are spread across /usr.
-    prefixes = [Path(each.partition(" in ")[2]) for each in sorted(pythons(), reverse=True)]
-    self_contained = [prefix for prefix in prefixes if prefix != Path("/usr")]
-    assert self_contained, "install a Python >= 3.15 outside /usr: the image's is copied from it"
-    return self_contained[0]
+    prefix = Path(sys.base_prefix)
+    assert prefix != Path("/usr"), "create .venv with a Python outside /usr: the image's Python is copied from it"
+    return prefix
 
 
 def _context(tree: Path) -> list[Path]:

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.cache import CACHE, ensure_cached
 from tests.support.meilisearch import Meilisearch
+from tests.support.pip_install import install
 from tests.support.program import environment_with
-from tests.support.pythons import install
 from tests.support.repository import ROOT
 
 HERE = Path(__file__).parent

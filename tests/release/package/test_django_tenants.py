@@ -9,8 +9,8 @@ import pytest
 from tests.support.cache import CACHE, ensure_cached
 from tests.support.django_app.project import LATEST, PAGE, Project
 from tests.support.markdown import snippet
+from tests.support.pip_install import install
 from tests.support.postgres import Postgres
-from tests.support.pythons import install
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.long

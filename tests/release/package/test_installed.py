@@ -1,7 +1,6 @@
-"""Installs the wheel into a clean environment for every Python on this machine, and runs the demo.
+"""Installs the wheel into a clean environment, and runs the demo.
 
-The short run uses only the newest Python and skips pipx. These tests are not part of the core suite, because every
-dependency is downloaded and installed for each Python.
+The short run skips pipx. These tests are not part of the core suite, because every dependency is downloaded.
 """
 
 import asyncio
@@ -24,7 +23,6 @@ from tests.support.build import ROOT, Distributions, unpack
 from tests.support.databases import run
 from tests.support.markdown import inline_code, table
 from tests.support.postgres import Postgres
-from tests.support.pythons import pythons
 
 pytestmark = pytest.mark.timeout(400)
 
@@ -49,20 +47,11 @@ class Installed:
         return done.stdout
 
 
-PYTHONS = pythons()
-NEWEST = max(PYTHONS, key=lambda name: [int(part) for part in name.split()[0].split(".")])
-EACH_PYTHON = [
-    pytest.param(python, id=name, marks=() if name == NEWEST else pytest.mark.long) for name, python in PYTHONS.items()
-]
-
-
-@pytest.fixture(scope="module", params=EACH_PYTHON)
-def installed(
-    request: pytest.FixtureRequest, built: Distributions, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Installed]:
+@pytest.fixture(scope="module")
+def installed(built: Distributions, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
     home = tmp_path_factory.mktemp("installed")
     (home / "folder").mkdir()
-    subprocess.run([request.param, "-m", "venv", str(home / "environment")], check=True)
+    subprocess.run([sys.executable, "-m", "venv", str(home / "environment")], check=True)
     installed = Installed(home / "environment", home / "folder")
     uv = f"{Path(sys.executable).parent}/uv"
     install = [uv, "pip", "install", "--quiet", "--compile-bytecode", "--python", str(installed.environment)]

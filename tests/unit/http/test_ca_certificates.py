@@ -1,4 +1,4 @@
-"""A CA file must give the same verification result on every Python version. tools/matrix.py tests each version."""
+"""Which certificates in a CA file the relay and the producer library trust."""
 
 import asyncio
 import ssl
