@@ -76,7 +76,8 @@ async def test_disarm_copy_truncates_every_table_except_migration_operation_and_
     tables = {name for (name,) in await rows(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")}
     emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
     always_empty = {"strict_commit", "order_check", "renumbering"}
-    assert tables - set(emptied) == {"migration", "operation", "current_strict_mode", *always_empty}
+    unused = {"replica_topics"}
+    assert tables - set(emptied) == {"migration", "operation", "current_strict_mode", *always_empty, *unused}
 
 
 async def test_disarm_copy_dry_run_reports_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:

@@ -37,6 +37,8 @@ UNEXPLAINED |= {
 }
 UNEXPLAINED |= {
     "script_check_version",
+    "reject_older_replicas",
+    "renew_captures",
     "timer_grants",
     "index_job_entity",
     "index_job_dead_entity",

@@ -15,7 +15,7 @@ ALIVE = "seen_at BETWEEN now() - {0} AND statement_timestamp() + {0}"
 PARAMETER, LITERAL = "%(alive)s::interval", f"interval '{HEARTBEAT_TTL_S:g} s'"
 
 
-def test_all_statements_except_heartbeat_use_the_standard_liveness_condition() -> None:
+def test_statements_use_the_standard_liveness_condition() -> None:
     unusual = {
         name
         for name, source in SQL.items()
@@ -24,17 +24,19 @@ def test_all_statements_except_heartbeat_use_the_standard_liveness_condition() -
         and (PARAMETER in line or LITERAL in line)
         and ALIVE.format(PARAMETER) not in line
     }
-    assert unusual == {"heartbeat"}
+    # A migration's check may follow a long lock wait in the same message, so it needs clock_timestamp().
+    assert unusual == {"heartbeat", "reject_older_replicas"}
 
 
 @pytest.mark.parametrize(
     ("file", "condition"),
     [
         ("schema/fleet.sql", f"seen_at > now() - {LITERAL}"),
+        ("relay/database/sql/migrate/reject_older_replicas.sql", f"seen_at + {LITERAL}"),
         ("schema/insert.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g}\n"),
         ("schema/endpoints.sql", f"clock_timestamp())) < {HEARTBEAT_TTL_S:g} THEN"),
     ],
-    ids=["longest wait", "idle flag", "idle flag of endpoints"],
+    ids=["longest wait", "migration", "idle flag", "idle flag of endpoints"],
 )
 def test_hardcoded_heartbeat_ttl_in_the_schema_matches_the_constant(file: str, condition: str) -> None:
     assert condition in text(file)
