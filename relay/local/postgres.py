@@ -114,6 +114,9 @@ class Postgres:
         self.data_dir.mkdir(mode=0o700)
         if is_root():
             os.chown(self.data_dir, NOBODY, NOBODY)
+        self._run_initdb()
+
+    def _run_initdb(self) -> None:
         # --no-sync: a temporary cluster need not survive a crash of the machine.
         child = self._run("initdb", "--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
         code = child.wait()

@@ -1,6 +1,7 @@
 """A private PostgreSQL cluster that tests can configure, crash and promote."""
 
 import os
+import shutil
 import signal
 from collections.abc import Mapping
 from pathlib import Path
@@ -10,7 +11,8 @@ from psycopg import sql
 
 from relay.database.statements import SQL
 from relay.local import postgres
-from relay.local.sandbox import Sandbox, log_tail
+from relay.local.sandbox import NOBODY, Sandbox, is_root, log_tail
+from tests.support.cache import CACHE, ensure_cached
 from tests.support.ports import free_port
 
 
@@ -63,6 +65,24 @@ class Postgres(postgres.Postgres):
                 self._initialize()
             (self.data_dir / "standby.signal").touch()
         super().start()
+
+    def _run_initdb(self) -> None:
+        """Copies a cached new cluster, which is much faster than initdb. Servers with `fsync` still run initdb."""
+        run_initdb = super()._run_initdb
+        if self.options.get("fsync") != "off":
+            run_initdb()
+            return
+
+        def fill(folder: Path) -> None:
+            run_initdb()
+            shutil.copytree(self.data_dir, folder / "data")
+
+        program = (self.binaries / "postgres").stat()
+        cached = ensure_cached(CACHE / "initdb" / f"{program.st_size}-{program.st_mtime_ns}", fill)
+        shutil.copytree(cached / "data", self.data_dir, copy_function=shutil.copy, dirs_exist_ok=True)
+        if is_root():
+            for path in (self.data_dir, *self.data_dir.rglob("*")):
+                os.chown(path, NOBODY, NOBODY)
 
     def kill(self) -> None:
         """Crashes the server with an immediate shutdown, so that the next start runs WAL recovery."""
