@@ -1,14 +1,13 @@
 """Sizes a replica's payload budget to its memory limit. The estimates come from docs/design/performance.md."""
 
 import math
-from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from relay.model.body import BodyField, BodyTemplate
+from relay.model.body import BodyField
+from relay.model.claim import MAX_PAYLOAD_BYTES
 from relay.model.destination import Destination
 from relay.rules.connection_budget import BYTES_PER_CONNECTION, default_connections
-from relay.rules.requests.body_syntax import MAX_BODY_BYTES
 
 _MIB = 1 << 20
 DEFAULT_BYTES = 256 * _MIB
@@ -44,10 +43,11 @@ def plan_payload_budget(
     `databases` is 0 for a single database, and `max_connections` is the configured connection budget.
     """
     base = _BASE_BYTES + databases * _DATABASE_BYTES
-    bodies = _Bodies.of(destinations)
+    # The budget counts rendered bodies, but not the decoded copy of its payload that a template reads while rendering.
+    max_decoded = sum(_concurrency(each) for each in destinations if _decodes_payloads(each)) * MAX_PAYLOAD_BYTES
     free = memory_bytes - base - _connection_bytes(destinations, memory_bytes, max_connections, endpoints=endpoints)
     minimum = _MINIMUM_BYTES * (2 if endpoints else 1)
-    largest = max(minimum, bodies.budget_within(free) // _MIB * _MIB)
+    largest = max(minimum, max(free // 2, free - max_decoded) // _MIB * _MIB)
     size = setting or min(DEFAULT_BYTES, largest)
 
     memory = f"{_mib(memory_bytes)} of memory"
@@ -58,60 +58,29 @@ def plan_payload_budget(
     else:
         reason = f"the default of {_SETTING}"
 
-    def needed(payload_bytes: int) -> str:
-        return _mib(memory_bytes - free + bodies.memory_for(payload_bytes))
+    def memory_for(budget: int) -> int:
+        return budget + min(budget, max_decoded)
 
+    needed = _mib(memory_bytes - free + memory_for(size))
     risk = "so a backlog of large jobs can get the replica killed"
     warning = None
-    if base + bodies.memory_for(min(size, minimum)) > memory_bytes:
+    if base + memory_for(min(size, minimum)) > memory_bytes:
         warning = (
             f"{memory} is too little for a replica and its payload budget of {_mib(size)} ({_SETTING}), {risk}; "
-            f"raise the memory limit to at least {needed(size)}"
+            f"raise the memory limit to at least {needed}"
         )
     elif size > largest:
         warning = (
             f"{_SETTING} is {size} ({_mib(size)}), which does not fit in {memory}, {risk}; remove the setting, "
-            f"lower it to {largest}, or raise the memory limit to at least {needed(size)}"
+            f"lower it to {largest}, or raise the memory limit to at least {needed}"
         )
     return PayloadPlan(size, f"a budget of {_mib(size)} for payloads, {reason}", warning)
 
 
-@dataclass(frozen=True, slots=True)
-class _Bodies:
-    """The memory of request bodies built from templates, which the payload budget does not count.
-
-    A body contains at most `copies` copies of its payload, and all bodies in flight total at most `max_bytes`.
-    """
-
-    copies: int
-    max_bytes: int
-
-    @classmethod
-    def of(cls, destinations: Collection[Destination]) -> _Bodies:
-        max_copies = max_bytes = 0
-        for destination in destinations:
-            branches = (branch for entry in destination.requests for branch in entry.branches.values())
-            copies = max((_payload_copies(branch.body) for branch in branches if branch.body), default=0)
-            max_copies = max(max_copies, copies)
-            max_bytes += _concurrency(destination) * min(copies * _MIB, MAX_BODY_BYTES)
-        return cls(max_copies, max_bytes)
-
-    def memory_for(self, budget: int) -> int:
-        return budget + min(budget * self.copies, self.max_bytes)
-
-    def budget_within(self, memory: int) -> int:
-        return max(memory // (1 + self.copies), memory - self.max_bytes)
-
-
-def _payload_copies(body: BodyTemplate) -> int:
-    """Returns the maximum number of payload copies in a rendered body.
-
-    Fields that select non-overlapping parts of the payload together count as one copy.
-    """
-    fields = [part for part in body.parts if isinstance(part, BodyField)]
-    paths = Counter(tuple(field.path) for field in fields if field.path is not None)
-    overlaps = (sum(paths[path[:length]] for length in range(len(path) + 1)) for path in paths)
-    return max(overlaps, default=0) + sum(field.name == "payload_text" for field in fields)
+def _decodes_payloads(destination: Destination) -> bool:
+    bodies = (branch.body for entry in destination.requests for branch in entry.branches.values() if branch.body)
+    fields = (part for body in bodies for part in body.parts if isinstance(part, BodyField))
+    return any(field.path is not None or field.name == "payload_text" for field in fields)
 
 
 def _connection_bytes(

@@ -39,8 +39,7 @@ class CachedBody:
         self._template = template
         self._loader = loader
         self._wait = wait
-        payload.data, payload.checksum = data, None
-        loader.cache.touch(payload)
+        loader.cache.add_body(payload, data)
 
     def __len__(self) -> int:
         return self._length
@@ -54,7 +53,8 @@ class CachedBody:
         """Returns the body, after loading and rendering the payload again if necessary."""
         data = self._payload.data
         if data is None:
-            data = self._payload.data = await self._reload()
+            data = await self._reload()
+            self._loader.cache.replace(self._payload, data)
         self._loader.cache.touch(self._payload)
         return data
 

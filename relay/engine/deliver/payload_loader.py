@@ -75,10 +75,11 @@ class PayloadLoader:
             load = self._next.popleft() if self._next else self._waiting.pop()
             if load.done.done():
                 continue
-            if not self.cache.try_reserve(load.payload.size):
+            growth = max(0, load.payload.body_size - load.payload.size)
+            if not self.cache.try_reserve(load.payload.size, growth):
                 self._next.appendleft(load)
                 load.payload.has_waited = True
                 break
             batch.append(load)
-            size += load.payload.size
+            size += load.payload.size + growth
         return batch, size

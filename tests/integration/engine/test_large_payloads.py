@@ -32,6 +32,7 @@ __all__ = ["skip_time"]  # a fixture
 MIB = 1 << 20
 PAYLOAD = json.dumps({"kind": "large", "text": random.Random(1).randbytes(450_000).hex()})
 TEMPLATE = RequestTemplate("*", body=parse_body({"event": "{$}"}))
+DOUBLING_TEMPLATE = RequestTemplate("*", body=parse_body(["{$}", "{$}"]))
 SETTINGS = {
     "plain": {},
     "bearer token": {"auth": StaticAuth("Bearer", "token")},
@@ -127,6 +128,29 @@ async def test_payload_is_freed_while_the_response_is_pending(stage, name):
     assert stage.cache.in_use == 0
     writer.write(RESPONSE)
     await attempt
+    writer.close()
+
+
+@pytest.mark.parametrize("settings", [{}, {"auth": HttpxAuth()}], ids=["plain", "httpx"])
+async def test_rendered_body_is_counted_at_its_own_size(stage, settings):
+    attempt = stage.deliver(await stage.claim(), requests=(DOUBLING_TEMPLATE,), **settings)
+    head, _, writer = await stage.requests.get()
+    assert stage.cache.in_use == int(header(head, b"content-length"))
+    writer.transport.abort()
+    await attempt
+
+
+async def test_body_that_does_not_fit_is_rendered_again_and_arrives_intact(stage):
+    job = await stage.claim()
+    other_bytes = 3 * MIB - job.payload.size
+    assert stage.cache.try_reserve(other_bytes)
+    attempt = stage.deliver(job, requests=(RequestTemplate("*", body=parse_body(["{$}"] * 3)),))
+    head, reader, writer = await stage.requests.get()
+    assert job.payload.evictions == 1
+    assert await read_body(head, reader) == f"[{PAYLOAD},{PAYLOAD},{PAYLOAD}]".encode()
+    writer.write(RESPONSE)
+    assert await outcome(attempt) == ("done", True)
+    stage.cache.release(other_bytes)
     writer.close()
 
 

@@ -69,7 +69,7 @@ def test_too_little_memory_gives_the_minimum_budget_and_a_warning(*, endpoints: 
         ({"topic": "{topic}"}, 28),
         ({"a": "{$.a}", "b": "{$.b}"}, 14),
         ({"a": "{payload_text}"}, 14),
-        ({"a": "{$.a}", "b": "{$.a.b}"}, 9),
+        ({"a": "{$.a}", "b": "{$.a.b}"}, 14),
     ],
 )
 def test_body_templates_lower_the_payload_budget_if_memory_is_tight(

@@ -107,4 +107,37 @@ async def test_held_small_payloads_leave_room_for_another_destinations_large_one
         assert await cache.begin_hold(name, CachedPayload(200_000, is_deferred=True))
     for name in "abcdef" * 20:
         await cache.begin_hold(name, CachedPayload(200_000, is_deferred=True))
-    assert await cache.begin_hold("healthy", CachedPayload(MIB, is_deferred=True)) == MIB
+    assert await cache.begin_hold("healthy", CachedPayload(MIB, is_deferred=True))
+
+
+@pytest.mark.parametrize("body_bytes", [0, 10, 2 * MIB])
+def test_body_is_counted_instead_of_its_payload(body_bytes):
+    cache, [payload, *_] = full_cache()
+    cache.add_body(payload, b"x" * body_bytes)
+    assert cache.in_use == 2 * MIB + body_bytes
+    cache.free(payload)
+    assert cache.in_use == 2 * MIB
+
+
+@pytest.mark.parametrize(("now_s", "expected"), [(0.0, [False, True, True]), (0.11, [True, False, True])])
+def test_body_that_exceeds_the_cache_is_evicted_unless_another_has_stalled(now, now_s, expected):
+    cache, payloads = full_cache()
+    cache.pin(payloads[0])
+    now[0] = now_s
+    cache.add_body(payloads[0], b"x" * 3 * MIB)
+    assert cached(payloads) == expected
+
+
+def test_reloaded_payload_keeps_the_room_for_its_body():
+    cache, payload = PayloadCache(4 * MIB), CachedPayload(MIB, is_deferred=True, body_size=3 * MIB)
+    cache.add(payload, b"x" * MIB)
+    assert not cache.try_reserve(MIB)
+
+
+@pytest.mark.parametrize(("body_bytes", "expected"), [(10, 20), (MIB, 6), (2 * MIB, 3)])
+async def test_httpx_destination_is_limited_by_the_size_of_its_bodies(body_bytes, expected):
+    cache, held = PayloadCache(16 * MIB), 0
+    for _ in range(20):
+        if await cache.begin_hold("hung", payload := CachedPayload(MIB, is_deferred=True)):
+            held += cache.hold_body("hung", payload, b"x" * body_bytes)
+    assert (held, cache.in_use) == (expected, expected * body_bytes)
