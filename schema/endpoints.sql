@@ -16,6 +16,7 @@ CREATE TABLE outbox.endpoint_setting (
     insecure_http  boolean NOT NULL,
     generation     bigint  NOT NULL,
     collect_disabled_s double precision NOT NULL DEFAULT 0,
+    topics_removed_at  jsonb NOT NULL DEFAULT '{}', -- by topic, when it was last removed; see operation_state.sql
     CONSTRAINT endpoint_setting_pkey PRIMARY KEY (latest),
     CONSTRAINT endpoint_setting_is_one_row CHECK (latest)
 );

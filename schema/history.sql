@@ -157,8 +157,8 @@ CREATE TABLE outbox.delivery (
 COMMENT ON TABLE outbox.delivery IS
     'The earlier deliveries of jobs that were resent, redriven or replayed. They are deleted with their job.';
 
--- Deletes the earlier deliveries of a deleted job. A cascading foreign key would search outbox.delivery for every
--- deleted job, whereas the trigger fires only for jobs that were sent again.
+-- Deletes the earlier deliveries and the redrive of a deleted job. Cascading foreign keys would search both tables for
+-- every deleted job, whereas the trigger fires only for jobs that were sent again.
 CREATE FUNCTION outbox.delete_deliveries() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -168,13 +168,14 @@ CREATE FUNCTION outbox.delete_deliveries() RETURNS trigger
 AS $$
 BEGIN
     DELETE FROM outbox.delivery d WHERE d.job_id = OLD.id;
+    DELETE FROM outbox.redrive r WHERE r.job_id = OLD.id;
     RETURN NULL;
 END
 $$;
 
 CREATE TRIGGER job_forget AFTER DELETE ON outbox.job
     FOR EACH ROW
-    WHEN (OLD.redrive)
+    WHEN (OLD.redrive OR OLD.revived)
     EXECUTE FUNCTION outbox.delete_deliveries();
 
 
@@ -229,7 +230,7 @@ CREATE TRIGGER job_forget_all_responses AFTER TRUNCATE ON outbox.job
 -- The audit log
 --
 -- Each audit entry (an operation) is written in the same transaction as the change that it records. The relay's role
--- can neither update nor delete entries.
+-- can neither update nor delete entries. Operators may delete them, so lasting state belongs in operation_state.sql.
 
 CREATE TABLE outbox.operation (
     id          bigint      GENERATED ALWAYS AS IDENTITY,

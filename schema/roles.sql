@@ -126,6 +126,10 @@ GRANT SELECT                         ON outbox.migration       TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.service_retention TO outbox_relay;
 GRANT SELECT, INSERT, UPDATE ON outbox.membership, outbox.shared_pause TO outbox_relay;
 
+-- A trigger writes these tables; see operation_state.sql.
+GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.log_deletion TO outbox_relay;
+GRANT SELECT, DELETE ON outbox.backfill_erasure TO outbox_relay;
+
 -- `relay check` reads the strict mode. Only pg_dump reads the other tables.
 GRANT SELECT ON outbox.current_strict_mode, outbox.strict_commit, outbox.order_check, outbox.renumbering TO outbox_relay;
 

@@ -141,7 +141,10 @@ class JobState:
     @property
     def is_erased(self) -> bool:
         """Whether an operator has erased the job's content. An erased job is never sent again."""
-        return self.operation is not None and self.operation.verb == "erase"
+        if self.operation is not None:
+            return self.operation.verb == "erase"
+        # The audit log entry may have been deleted. A canceled job looks like this only if it had no content to erase.
+        return (self.status, self.discard_reason, self.entity_key, self.body_bytes) == ("discarded", None, None, 0)
 
     @property
     def waits_for_retry(self) -> bool:

@@ -11,17 +11,15 @@
 --
 -- fence   The job's last attempt was recorded by this transaction.
 -- locks   The endpoints, SKIP LOCKED. settle.sql has already locked the jobs.
--- index   job_pkey; attempt_pkey; operation_job; delivery_pkey; endpoint_pkey.
+-- index   job_pkey; attempt_pkey; redrive_pkey; delivery_pkey; endpoint_pkey.
 -- order   By id.
 WITH ended AS MATERIALIZED (
     SELECT j.id, 'refusal' AS verb, 'the receiver kept returning 409, so the resend has ended' AS why
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
-           -- A replay writes no audit log entry for the job, but sets `scheduled_at`.
+           -- A replay sets `scheduled_at` instead of recording a redrive.
            SELECT k.id, k.claims, k.status, (SELECT d.resend = 'stopped' FROM \ir last_delivery.sql d) AS is_stopped,
-                  greatest(k.created_at, k.scheduled_at,
-                           (SELECT max(o.at) FROM outbox.operation o WHERE o.job_id = k.id AND o.verb = 'redrive'))
-                      AS resent_at
+                  greatest(k.created_at, k.scheduled_at, \ir redriven_at.sql) AS resent_at
              FROM outbox.job k
             WHERE k.id = i.id AND (k.status IN ('pending', 'dead')) IS TRUE
             LIMIT 1) j

@@ -5,6 +5,7 @@
 --   failover changes the start time, and a crash resets the statistics.
 -- - The sum of the newest ids in outbox.operation, because an operator action can requeue old jobs. The maximum id
 --   would not be enough, because operations can commit out of order.
+-- - The time of the last deletion from outbox.operation, which could otherwise hide an operation.
 --
 -- The epoch is null during a replay or backfill, which keeps changing jobs after its operation is recorded.
 --
@@ -19,6 +20,7 @@ SELECT extract(epoch FROM now())::float8 AS at_s,
             THEN concat_ws(' ',
                            extract(epoch FROM pg_postmaster_start_time()),
                            (SELECT extract(epoch FROM s.stats_reset) FROM pg_stat_bgwriter s),
-                           (SELECT sum(n.id) FROM (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 100) n))
+                           (SELECT sum(n.id) FROM (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 100) n),
+                           (SELECT extract(epoch FROM d.deleted_at) FROM outbox.log_deletion d))
        END AS era
   FROM pg_stat_clear_snapshot()

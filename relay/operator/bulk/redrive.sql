@@ -9,7 +9,7 @@
 -- locks   the job rows; waits for each lock, then rechecks the status. The row of a dead job that blocks its lane
 --         serves as the lane's mutex. A job without `holds_lane` reenters its lane like a late commit: it is pending
 --         rather than blocked, so the next claim finds it, and settle_lanes.sql is not needed.
--- index   job_pkey; replay_running and replay_job_pkey; operation_job; delivery_pkey.
+-- index   job_pkey; replay_running and replay_job_pkey; migration_pkey; delivery_pkey.
 -- order   id, as given.
 WITH overtaken AS MATERIALIZED (
     \ir overtaken_redrives.sql
@@ -22,9 +22,10 @@ found AS MATERIALIZED (
              FROM outbox.job k
             WHERE k.id = i.id
               AND (k.status = 'dead'
-                   -- Exclude erased jobs, which can still have a discard_reason.
                    OR (k.status = 'discarded' AND k.discard_reason NOT IN ('no subscriber', 'endpoint deleted')
-                       AND (SELECT bool_or(o.verb = 'erase') FROM outbox.operation o WHERE o.job_id = k.id)
+                       -- An erasure clears the reason, except in releases that migration 77 has locked out.
+                       AND (k.body = '' AND k.entity_key IS NULL AND k.headers IS NULL
+                            AND k.finished_at < (SELECT m.applied_at FROM outbox.migration m WHERE m.version = 77))
                            IS NOT TRUE))
               AND (k.holds_lane OR k.entity_key IS NULL OR %(force)s::boolean
                    OR i.id NOT IN (SELECT o.id FROM overtaken o))

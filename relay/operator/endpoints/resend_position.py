@@ -1,4 +1,4 @@
-"""Saves the position of an unfinished portal resend in the audit log.
+"""Saves the position of an unfinished portal resend, and detects resends that started after a preview.
 
 A portal session ends before the hourly limit resets. Starting again from a later time is no substitute for the cursor,
 because a backlog's jobs are all delivered at about the same time.
@@ -8,9 +8,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from relay.endpoints.scope import TenantScope
-
-#: How many of the endpoint's newest audit log entries are searched for the position.
-AUDIT_CAP = 20_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,10 +21,17 @@ class ResendPosition:
 async def save_position(scope: TenantScope, name: str, fields: Mapping[str, str], cursor: str | None) -> None:
     """Records where a resend has paused, or that it is finished. The caller must check that the tenant owns `name`."""
     async with scope.database.transaction() as transaction:
+        # The trigger operation_store_state stores the position in outbox.resend_position.
         await scope.audit(transaction, "endpoint resend", name, range=dict(fields), cursor=cursor)
 
 
 async def load_position(scope: TenantScope, name: str) -> ResendPosition | None:
     """Returns the position of the endpoint's unfinished resend. The caller must check that the tenant owns `name`."""
-    rows = await scope.database.fetch("endpoint_resend_position", {"name": name, "cap": AUDIT_CAP})
-    return rows[0].into(ResendPosition) if rows and rows[0].cursor else None
+    rows = await scope.database.fetch("endpoint_resend_position", {"name": name})
+    return rows[0].into(ResendPosition) if rows else None
+
+
+async def load_revision(scope: TenantScope, name: str) -> str:
+    """Returns a text that each change and resend of the endpoint alters. The caller must check the tenant, too."""
+    [row] = await scope.database.fetch("endpoint_revision", {"name": name})
+    return str(row.revision)

@@ -40,8 +40,6 @@ from relay.text.messages import Advice
 #: Limits how many pending retries per priority are read to count the affected entities. The limit is divided among the
 #: destinations.
 RETRIES_CAP = 1_000
-#: How many audit log entries are searched to find when `relay sync` removed a topic from the endpoint topic catalog.
-OPERATIONS_CAP = 10_000
 
 
 async def diagnose(
@@ -107,7 +105,7 @@ async def _load_facts(
         ("finding_jobs", {**example_parameters, "running": status.vacuum_holder is None}),
         ("replica_findings", {}),
         ("last_visit", {}),
-        ("finding_catalog", {"topics": list(unpublished), "limit": OPERATIONS_CAP}),
+        ("finding_catalog", {"topics": list(unpublished)}),
     )
     registered = {row.name: row.into(Registration) for row in registry if row.topics is not None}
     expected_names = {

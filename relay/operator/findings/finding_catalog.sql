@@ -2,12 +2,11 @@
 -- does not route to endpoints.
 --
 -- Connected replicas publish these topics in their heartbeats. A sleeping database has no heartbeats, so the caller
--- passes its own configured `topics`. `since` is the time at which `relay sync` removed the topic, taken from the audit
--- log so that it survives replica restarts. If the newest `limit` audit log entries without a destination contain no
--- such removal, `since` is the time at which a replica first found the topic missing, or null.
+-- passes its own configured `topics`. `since` is the time at which `relay sync` removed the topic, which survives replica
+-- restarts. If the topic was never removed, `since` is the time at which a replica first found it missing, or null.
 --
 -- locks   none.
--- index   topic_pkey; operation_destination, only if a topic is missing. outbox.replica is scanned.
+-- index   topic_pkey. outbox.replica is scanned.
 -- order   name.
 WITH configured AS (
     SELECT m.key AS name, r.seen_at - m.value::float8 * interval '1 s' AS since
@@ -16,21 +15,9 @@ WITH configured AS (
      WHERE r.seen_at BETWEEN now() - %(alive)s::interval AND statement_timestamp() + %(alive)s::interval
      UNION ALL
     SELECT unnest(%(topics)s::text[]), NULL
-),
-syncs AS MATERIALIZED (
-    SELECT o.at, o.detail
-      FROM (SELECT k.at, k.verb, k.detail
-              FROM outbox.operation k
-             WHERE k.destination IS NULL
-             ORDER BY k.destination DESC, k.id DESC
-             LIMIT %(limit)s) o
-     WHERE o.verb = 'catalogue'
 )
 SELECT w.name,
-       coalesce((SELECT max(s.at)
-                   FROM syncs s
-                  WHERE s.detail -> 'removed' ? w.name
-                     OR (s.detail -> 'enabled' = 'false' AND s.detail -> 'written' ? w.name)),
+       coalesce((SELECT (e.topics_removed_at ->> w.name)::timestamptz FROM outbox.endpoint_setting e),
                 min(w.since)) AS since,
        coalesce((SELECT e.generation FROM outbox.endpoint_setting e), 0) AS generation
   FROM configured w

@@ -230,7 +230,7 @@ class Backfiller:
             )
             scanned = step.scanned
             advance(scanned)
-        await self._steps.finish(name, state.source)
+        await self._steps.finish(name)
 
 
 def _reject_changed_filters(state: Backfill, selection: Selection) -> None:

@@ -177,4 +177,4 @@ class BackfillMerge:
                     return
                 [(before, _)] = await transaction.fetch("merge_move", {**self._parameters, "before": before})
             advance(_BATCH_SIZE)
-        await self._steps.finish(self._name, self._source)
+        await self._steps.finish(self._name)

@@ -88,9 +88,9 @@ class BackfillSteps:
 
         await self._wait(still_running)
 
-    async def finish(self, destination: str, source: str) -> None:
+    async def finish(self, destination: str) -> None:
         """Ends a backfill that has copied all its jobs."""
-        await erase_copies(self._database, destination, source, actor=self._actor)
+        await erase_copies(self._database, destination, actor=self._actor)
         await self.end(destination, "backfill_end")
 
     async def end(self, destination: str, statement: str) -> None:

@@ -5,17 +5,15 @@ An erasure can miss a copy: it may select the original by id, or the copy may co
 
 from relay.database.connection.pool import Database
 from relay.errors import RelayError
-from relay.model.delivery import MAX_ID
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
 
 _BATCH_SIZE = 1_000
 
 
-async def erase_copies(database: Database, destination: str, source: str, *, actor: str) -> None:
+async def erase_copies(database: Database, destination: str, *, actor: str) -> None:
     """Erases the copies, which must all exist by now. Raises RelayError if one of them is locked."""
-    events = {event for name in (source, destination) for event in await _erased_events(database, destination, name)}
-    after = 0
+    events, after = await _erased_events(database, destination), 0
     while events:
         scan = {"destination": destination, "after": after, "batch_size": _BATCH_SIZE}
         if not (copies := await database.fetch("copies_scan", scan)):
@@ -28,13 +26,11 @@ async def erase_copies(database: Database, destination: str, source: str, *, act
                 raise RelayError("another session has locked a copy of an erased job; run the same command again")
 
 
-async def _erased_events(database: Database, destination: str, erased_from: str) -> set[tuple[str, str]]:
-    """Returns the topic and idempotency key of each job of `erased_from` that was erased during the backfill."""
-    events, before = set[tuple[str, str]](), MAX_ID
-    scan = {"destination": destination, "erased_from": erased_from, "batch_size": _BATCH_SIZE}
-    while entries := await database.fetch("erased_events", {**scan, "before": before}):
-        events |= {(entry.topic, entry.idempotency_key) for entry in entries if entry.idempotency_key is not None}
-        if not entries[-1].is_recent:
-            break
-        before = entries[-1].id
+async def _erased_events(database: Database, destination: str) -> set[tuple[str, str]]:
+    """Returns the topic and idempotency key of each job that was erased during the backfill."""
+    events, after = set[tuple[str, str]](), 0
+    scan = {"destination": destination, "batch_size": _BATCH_SIZE}
+    while jobs := await database.fetch("erased_events", {**scan, "after": after}):
+        events |= {(job.topic, job.idempotency_key) for job in jobs if job.idempotency_key is not None}
+        after = jobs[-1].id
     return events

@@ -54,7 +54,7 @@
 --
 -- locks   none.
 -- index   job_lane, job_due, job_dead and job_unrouted: `limit` entries each, plus any dead tuples between them;
---         job_running, which contains only in-flight jobs; operation_job.
+--         job_running, which contains only in-flight jobs; redrive_pkey.
 -- order   none.
 WITH job AS NOT MATERIALIZED (
     SELECT j.id, j.destination, j.entity_key, j.status, j.holds_lane, j.priority, j.attempts, j.run_at, j.planned_at,
@@ -178,9 +178,7 @@ piece AS (
                    (k.scheduled_at > now() AND k.run_at > now()) IS NOT TRUE AS is_reached,
                    k.run_at > statement_timestamp() AND k.status = 'pending'
                    AND (k.attempts > 0 OR (k.scheduled_at > now()) IS NOT TRUE) AS is_postponed,
-                   CASE WHEN k.revived AND k.status <> 'dead'
-                        THEN (SELECT max(o.at) FROM outbox.operation o WHERE o.job_id = k.id AND o.verb = 'redrive')
-                   END AS redriven_at
+                   CASE WHEN k.revived AND k.status <> 'dead' THEN \ir redriven_at.sql END AS redriven_at
               FROM scanned k
              WHERE k.is_own
             OFFSET 0) j

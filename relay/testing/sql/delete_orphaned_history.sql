@@ -11,5 +11,8 @@ attempts AS (
 ),
 deliveries AS (
     DELETE FROM outbox.delivery d USING next WHERE d.job_id >= next.id
+),
+redrives AS (
+    DELETE FROM outbox.redrive r USING next WHERE r.job_id >= next.id
 )
 DELETE FROM outbox.operation o USING next WHERE o.job_id >= next.id

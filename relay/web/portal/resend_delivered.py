@@ -11,9 +11,8 @@ from starlette.responses import Response
 
 from relay.errors import QuotaExceededError
 from relay.operator.endpoints import catalog, quota, resending_delivered
-from relay.operator.endpoints.resend_position import save_position
+from relay.operator.endpoints.resend_position import load_revision, save_position
 from relay.operator.endpoints.resending_delivered import DeliveredRange, Preview
-from relay.operator.status.audit_log import audit_log
 from relay.text.times import parse_time
 from relay.web.portal.guard import PageRoute
 from relay.web.portal.pages import Pages, parse_time_field, parse_until
@@ -28,7 +27,7 @@ _DEFAULT_AGE = timedelta(hours=6)
 class _Confirmation:
     """What the customer sees before confirming.
 
-    `revision` changes with every resend to the endpoint, and with every other audited change of the endpoint.
+    `revision` changes with every resend to the endpoint, and with every change of the endpoint.
     `remaining` is the tenant's remaining quota, which resets in `resets_in_s`.
     """
 
@@ -93,14 +92,13 @@ class ResendDeliveredPages(Pages):
         return await self._page(request, confirmation, cursor, resent=resent, skipped=skipped)
 
     async def _load_confirmation(self, request: PortalRequest, cursor: str | None) -> _Confirmation:
-        # `endpoint` checks that the name is the tenant's, which `audit_log` does not.
+        # `endpoint` checks that the name is the tenant's, which `load_revision` does not.
         scope, name, selection = self.scope(request), (await self.endpoint(request)).name, _parse_range(request)
         # Until the resend has begun, the page offers every choice.
         selection = replace(selection, with_later=False, force=selection.force and cursor is not None)
         preview = await resending_delivered.preview(scope, name, selection, cursor)
         # Read last, so that a second submission sees the first one even if both arrived before the scan above.
-        newest = await audit_log(scope.database, destination=name, job_id=None, limit=1)
-        revision = request.fingerprint(f"revision {newest[0].id if newest else 0}")
+        revision = request.fingerprint(f"revision {await load_revision(scope, name)}")
         return _Confirmation(preview, revision, *await quota.remaining_resends(scope))
 
     async def _page(

@@ -367,12 +367,21 @@ async def test_waiting_time_of_an_entity_restarts_when_its_first_job_is_redriven
 
 
 async def test_lateness_of_a_redriven_job_is_measured_from_the_redrive(
-    pool: Database, insert: Insert, relay: Relay
+    pool: Database, insert: Insert, relay: Relay, empty_log
 ) -> None:
     job_id = await insert(**DEAD, holds_lane="false", created_at=YESTERDAY)
     await relay("dead", "redrive", str(job_id), "--yes")
+    await empty_log()
     sample = await gauges(pool)
     assert sample["relay.backlog.lateness", ""] < 600 < sample["relay.backlog.age", ""]
+
+
+async def test_lateness_of_a_redrive_that_the_migration_left_out_is_measured_from_the_upper_bound(
+    pool: Database, insert: Insert, connection: Connection
+) -> None:
+    await insert(created_at=YESTERDAY, revived="true")
+    await connection.execute("INSERT INTO outbox.redrive VALUES (0, now() - interval '1 h')")
+    assert 3_600 <= (await gauges(pool))["relay.backlog.lateness", ""] < 7_200
 
 
 @pytest.mark.usefixtures("replica")

@@ -10,6 +10,7 @@ from relay.database.connection.pool import Database
 from relay.database.statements import SQL
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.single import Jobs
 from tests.integration.cli.jobs import (
     DEAD,
     DONE,
@@ -77,6 +78,17 @@ async def test_erased_job_cannot_be_redriven(relay: Relay, insert: Insert, conne
     assert (await relay("job", "erase", str(done), *WHY)).code == 0
     assert (await relay("dead", "redrive", str(done), "--force", "--yes")).code == 5
     assert await job_statuses(connection, done) == ["discarded"]
+
+
+async def test_job_still_counts_as_erased_without_its_audit_log_entry(
+    relay: Relay, insert: Insert, connections: Database, empty_log
+) -> None:
+    erased, canceled = await insert(**DONE, **ADA), await insert()
+    await relay("job", "erase", str(erased), *WHY)
+    await relay("job", "cancel", str(canceled), *WHY)
+    await empty_log()
+    loaded = await Jobs(connections, actor="ada").load_with_content([erased, canceled])
+    assert [(job.status, job.is_erased) for job, _ in loaded] == [("discarded", True), ("discarded", False)]
 
 
 async def test_erasing_the_first_job_of_an_entity_unblocks_its_next_job(

@@ -77,9 +77,22 @@ async def test_discarded_job_cannot_be_redriven_after_erasure(
 ) -> None:
     erased, by_an_earlier_release = await insert(**FILTERED), await insert(**FILTERED)
     assert (await relay("job", "erase", "1", "2", "--yes", "--why", "asked")).code == 0
-    await connection.execute("UPDATE outbox.job SET discard_reason = 'filtered' WHERE id = %s", [by_an_earlier_release])
+    await connection.execute(
+        "UPDATE outbox.job SET discard_reason = 'filtered', finished_at = '2020-01-01' WHERE id = %s",
+        [by_an_earlier_release],
+    )
+    await connection.execute("DELETE FROM outbox.operation")
     assert (await relay("dead", "redrive", "1", "2", "--yes", "--force")).code == 5
     assert await job_statuses(connection, erased, by_an_earlier_release) == ["discarded", "discarded"]
+
+
+async def test_discarded_job_with_an_empty_body_is_not_mistaken_for_an_erased_job(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    job_id = await insert(**FILTERED)
+    await connection.execute("UPDATE outbox.job SET payload = NULL, body = '', entity_key = NULL, finished_at = now()")
+    assert (await relay("dead", "redrive", str(job_id), "--yes")).code == 0
+    assert await job_statuses(connection, job_id) == ["pending"]
 
 
 async def test_redrive_and_replay_dry_runs_count_jobs_past_their_expiry(

@@ -75,6 +75,8 @@ INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail
 VALUES (1000, 51, 1, 'first', 'status', 'answered 503', 0.1);
 SELECT outbox.schedule('t', 'n', now(), '{}');
 INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('ada', 'cancel', 1);
+INSERT INTO outbox.operation (actor, verb, destination)
+VALUES ('ada', 'stop resend', 'a'), ('ada', 'backfill abort', 'a');
 DELETE FROM outbox.job WHERE id = 1000
 """
 _KEYS = """

@@ -31,6 +31,7 @@ WITH jobs AS (
 ),
 deliveries AS (UPDATE outbox.delivery SET delivered_at = delivered_at - %(time)s),
 attempts AS (UPDATE outbox.attempt SET failed_at = failed_at - %(time)s),
+redrives AS (UPDATE outbox.redrive SET redriven_at = redriven_at - %(time)s),
 operations AS (UPDATE outbox.operation SET at = at - %(time)s)
 UPDATE outbox.pruned_history SET finished_at = finished_at - %(time)s
 """

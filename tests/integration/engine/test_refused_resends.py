@@ -16,7 +16,7 @@ TIMEOUT = None
 DELIVERY = "status", "attempts", "run_at", "finished_at", "locked_by"
 LET_PASS = """
 WITH attempts AS (UPDATE outbox.attempt SET failed_at = failed_at - %(s)s * interval '1 s'),
-operations AS (UPDATE outbox.operation SET at = at - %(s)s * interval '1 s')
+redrives AS (UPDATE outbox.redrive SET redriven_at = redriven_at - %(s)s * interval '1 s')
 UPDATE outbox.job SET created_at = created_at - %(s)s * interval '1 s',
                       scheduled_at = scheduled_at - %(s)s * interval '1 s'
 """
@@ -101,9 +101,10 @@ async def test_resent_dead_letter_is_never_refused(store, jobs):
     assert await jobs.statuses() == ["pending"]
 
 
-async def test_409s_of_an_earlier_resend_do_not_count(store, jobs, resent):
+async def test_409s_of_an_earlier_resend_do_not_count(store, jobs, resent, empty_log):
     await fail(store, jobs, 409, 409, 409)
     await redrive(store, resent)
+    await empty_log()
     await fail(store, jobs, 409)
     assert await jobs.statuses() == ["pending"]
 

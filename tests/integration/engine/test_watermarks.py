@@ -169,12 +169,17 @@ async def test_watermark_includes_a_job_with_a_lower_id_that_commits_late(
     assert await move() == [late, early]
 
 
-async def test_operator_action_invalidates_all_watermarks(pool: Database, store: Store, jobs: Jobs, move: Move) -> None:
+@pytest.mark.parametrize("cleanup", [None, "DELETE FROM outbox.operation", "TRUNCATE outbox.operation"])
+async def test_operator_action_invalidates_all_watermarks(
+    pool: Database, store: Store, jobs: Jobs, move: Move, cleanup: str | None
+) -> None:
     marked_poll, id_ = WatermarkPoll(pool, ["a"]), await jobs.add()
     await store.settle([done(job) for job in await claim(store)])
     assert (await first_ids(marked_poll), await move()) == ([], [])
     await jobs.change(id_, f"{REDRIVE}, run_at = now() - interval '1 h'")
     await jobs.connection.execute(OPERATION)
+    if cleanup:
+        await jobs.connection.execute(cleanup.encode())
     assert (await first_ids(marked_poll), await move()) == ([id_], [id_])
 
 

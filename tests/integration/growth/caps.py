@@ -36,7 +36,6 @@ CAPS = {
     "operator.endpoints.history": {"BATCH_SIZE": _PART_CAP, "_MERGE_SIZE": _PART_CAP, "_SORT_SIZE": _PART_CAP},
     "operator.endpoints.outcomes": {"SCAN_SIZE": _PART_CAP},
     "operator.endpoints.administration": {"_TOTAL_COUNT_CAP": _PART_CAP},
-    "operator.endpoints.resend_position": {"AUDIT_CAP": _PART_CAP},
     "operator.endpoints.resend_stop": {"UNFINISHED_CAP": _PART_CAP},
     "operator.endpoints.resending": {"MAX_JOBS": _PART_CAP, "SCAN_SIZE": _PART_CAP},
     "operator.endpoints.resending_delivered": {
@@ -46,7 +45,7 @@ CAPS = {
         "MAX_BATCHES": 1,
     },
     "operator.endpoints.viewing": {"COUNT_CAP": _PART_CAP},
-    "operator.findings.diagnosis": {"RETRIES_CAP": _PART_CAP, "OPERATIONS_CAP": _PART_CAP},
+    "operator.findings.diagnosis": {"RETRIES_CAP": _PART_CAP},
     "operator.jobs.single": {"_AHEAD_CAP": _PART_CAP},
     "operator.jobs.tail": {"BATCH_SIZE": _PART_CAP},
     "operator.replay.backfill": {"_BATCH_SIZE": _RANGE_CAP, "_UNDO_BATCH_SIZE": _PART_CAP},

@@ -6,7 +6,7 @@ import re
 import pytest
 from psycopg.rows import dict_row
 
-from relay.database.statements import SQL
+from relay.database.statements import CONSTANT_PARAMETERS, SQL
 
 VISIT = {
     "name": "r",
@@ -52,6 +52,22 @@ async def test_job_finished_by_another_replica_alters_the_change_token(connectio
     await connection.execute(FINISH)
 
     assert await read_change_token(connection) not in {before, None}
+
+
+async def test_operation_requests_maintenance_even_if_its_log_entry_was_deleted(connection, empty_log):
+    async def needs_maintenance():
+        check = VISIT | {"held": [], "held_retries": [], "skipping": [], "until_idle": False}
+        cursor = await connection.cursor(row_factory=dict_row).execute(SQL["visit_work"], CONSTANT_PARAMETERS | check)
+        return (await cursor.fetchone())["needs_maintenance"]
+
+    await connection.execute(SQL["sample_write"], {"locked_by": "r", "gauges": "[]", "mark": None})
+    before = await read_change_token(connection)
+    assert not await needs_maintenance()
+    await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'cancel')")
+    await empty_log()
+
+    assert await read_change_token(connection) != before
+    assert await needs_maintenance()
 
 
 async def test_new_timer_alters_the_change_token(connection):

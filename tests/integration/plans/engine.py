@@ -320,7 +320,7 @@ CASES = {
     "finding_topics": given("finding_topics", {"destinations": ["backoff"], "min_retries": 3}, extra=400),
     "last_deliveries": given("last_deliveries", {"destinations": list(DESTINATIONS)}, extra=200),
     "late_endpoint": given("late_endpoint", {"late_s": 300.0}),
-    "finding_catalog": given("finding_catalog", {"topics": ["order.paid"], "limit": 64}),
+    "finding_catalog": given("finding_catalog", {"topics": ["order.paid"]}),
     "finding_outbox": given("finding_outbox", {}),
     "may_have_findings": given(*precheck_statement(ExpectedConfig({}, 0)), extra=100),
     "table_activity": given("table_activity", {"vacuumed_at": SCAN["after"]}),
@@ -349,7 +349,7 @@ CASES = {
         "unknown_addressing", {**MERGE, "source": "plain", "topics": ["*"], "topic": None, "since": None}
     ),
     "copies_scan": given("copies_scan", MERGE),
-    "erased_events": given("erased_events", {**MERGE, "erased_from": "plain", "before": 2**62}),
+    "erased_events": given("erased_events", {**MERGE, "after": 0}),
     "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
     "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
     "merge_undo": given("merge_undo", MERGE),

@@ -38,7 +38,8 @@ CASES: dict[str, Parameters] = {
     "endpoint_delivered_bounds": {**SCAN, "since": "infinity", "cap": 10},
     "endpoint_delivered_late": {**LATE, "finished_from": "-infinity"},
     "endpoint_delivered_older": {**LATE, "searched": 190},
-    "endpoint_resend_position": {"name": NAME, "cap": 10},
+    "endpoint_resend_position": {"name": NAME},
+    "endpoint_revision": {"name": NAME},
     "endpoint_resent_scan": {**SCAN, **IDS, "name": NAME, "after": 190},
     "endpoint_resent_unfinished": {"name": NAME, "after": 0, "cap": 10},
     "endpoint_delivered_scan": {

@@ -73,9 +73,10 @@ async def test_event_list_shows_a_refused_resend(customer, connection, verb, cou
     assert (await customer.read("/events")).count("resend refused") == count
 
 
-async def test_resend_tab_continues_an_unfinished_resend_until_it_is_finished(customer, path, connection):
+async def test_resend_tab_continues_an_unfinished_resend_until_it_is_finished(customer, path, connection, empty_log):
     await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
     await preview_and_resend(customer, path)
+    await empty_log()
     await deliver_pending(connection)
     await connection.execute("UPDATE outbox.tenant_allowance SET ends_at = now()")
     tab = path.removesuffix("/delivered")
@@ -83,6 +84,13 @@ async def test_resend_tab_continues_an_unfinished_resend_until_it_is_finished(cu
     page = await customer.post(path, hidden_fields(await customer.get(path + html.unescape(query))))
     assert "1 event will be sent again" in text(page)
     assert "Continue the resend" not in await customer.read(tab)
+
+
+async def test_stopped_resend_cannot_be_continued(customer, path, connection):
+    await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
+    await preview_and_resend(customer, path)
+    await customer.post(path.replace("/delivered", "/stop"), {})
+    assert "Continue the resend" not in await customer.read(path.removesuffix("/delivered"))
 
 
 @pytest.mark.parametrize(("remaining", "warns"), [(2, True), (3, False)])
@@ -140,14 +148,28 @@ async def test_preview_and_result_show_the_range(customer, path, query, shown):
         assert shown.replace(" ", "") in text(page).replace(" ", "")
 
 
-async def test_confirmation_submitted_twice_resends_once(customer, path, connection):
+async def test_confirmation_submitted_twice_resends_once(customer, path, connection, empty_log):
+    await empty_log()
     form = hidden_fields(await customer.get(f"{path}?since=6h"))
     await customer.post(path, form)
+    await empty_log()
     await deliver_pending(connection)
     page = await customer.post(path, form)
     assert await value(connection, QUEUED) == 0
     assert "a resend was already started" in text(page)
     assert "3 events will be sent again" in text(await customer.post(path, hidden_fields(page)))
+
+
+async def test_emptying_the_audit_log_does_not_outdate_a_preview(customer, path, empty_log):
+    form = hidden_fields(await customer.get(f"{path}?since=6h"))
+    await empty_log()
+    assert (await customer.post(path, form)).status_code == 200
+
+
+async def test_change_of_the_endpoint_outdates_a_preview(customer, path, connection):
+    form = hidden_fields(await customer.get(f"{path}?since=6h"))
+    await connection.execute("SELECT outbox.change_endpoint('acme', name, topics => '{order.*}') FROM outbox.endpoint")
+    assert (await customer.post(path, form)).status_code == 409
 
 
 async def test_resend_to_another_endpoint_does_not_outdate_a_preview(acme, customer, path, connection):

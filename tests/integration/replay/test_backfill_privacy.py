@@ -42,7 +42,7 @@ async def test_job_addressed_to_the_source_is_not_copied(
 
 @both_kinds
 async def test_copy_of_a_job_that_is_erased_during_the_backfill_is_erased_too(
-    connections: Database, connection: Connection, *, registered: bool
+    connections: Database, connection: Connection, empty_log, *, registered: bool
 ) -> None:
     await connection.execute(REGISTER, ["source"])
     personal = await value(connection, INSERT, None, "personal")
@@ -53,6 +53,8 @@ async def test_copy_of_a_job_that_is_erased_during_the_backfill_is_erased_too(
         await backfill(connections, "second", "source", stop_after_copying=True)
     assert await column(connection, WAITING, "second") == ["personal", "public"]
     await Erasure(connections, actor="ada").erase(Selection(ids=(personal,)), discard=True)
+    await empty_log()
     await backfill(connections, "second", "source")
     assert await column(connection, "SELECT payload FROM outbox.job WHERE payload IS NOT NULL") == ["public", "public"]
     assert await column(connection, WAITING, "second") == ["public"]
+    assert await value(connection, "SELECT count(*) FROM outbox.backfill_erasure") == 0

@@ -7,6 +7,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -309,17 +310,19 @@ async def test_jobs_discarded_by_an_aborted_backfill_are_copied_by_a_later_merge
 
 async def test_merge_is_rejected_if_retention_may_have_deleted_delivered_jobs(merging: Merging) -> None:
     await merging.sync()
-    await merging.jobs.connection.execute("UPDATE outbox.operation SET at = at - interval '2 d'")
+    await merging.jobs.connection.execute("UPDATE outbox.registration SET registered_at = now() - interval '2 d'")
     with pytest.raises(RelayError, match="could send duplicates; pass --since 23h"):
         await merging.run(retention_s=86_400)
     assert (await merging.run(timedelta(hours=23), retention_s=86_400)).ended
 
 
-async def test_merge_is_rejected_if_the_source_was_backfilled_after_the_sync(merging: Merging) -> None:
+async def test_merge_is_rejected_if_the_source_was_backfilled_after_the_sync(merging: Merging, empty_log) -> None:
     await merging.sync()
     await merging.jobs.connection.execute(
         "INSERT INTO outbox.backfill (destination, source, next_id, last_id, ended_at) VALUES ('m', 'x', 1, 2, now())"
     )
+    await merging.registry.sync([replace(merging.new, topics=("t", "own", "added"))], generation=1, retire=[])
+    await empty_log()
     with pytest.raises(RelayError, match="their jobs cannot be compared"):
         await merging.run()
 

@@ -75,6 +75,7 @@ def disable_autovacuum(connection: psycopg.Connection) -> None:
     connection.execute("ALTER TABLE outbox.job SET (autovacuum_enabled = off)")
     connection.execute("ALTER TABLE outbox.attempt SET (autovacuum_enabled = off)")
     connection.execute("ALTER TABLE outbox.operation SET (autovacuum_enabled = off)")
+    connection.execute("ALTER TABLE outbox.redrive SET (autovacuum_enabled = off)")
 
 
 def fill(dsn: str, many: int) -> None:
@@ -87,7 +88,9 @@ def fill(dsn: str, many: int) -> None:
         fill_unanalyzed(connection, many)
         for definition, _ in found:
             connection.execute(definition)
-        connection.execute("VACUUM (ANALYZE) outbox.job, outbox.attempt, outbox.operation, outbox.destination")
+        connection.execute(
+            "VACUUM (ANALYZE) outbox.job, outbox.attempt, outbox.operation, outbox.redrive, outbox.destination"
+        )
 
 
 def fill_unanalyzed(connection: psycopg.Connection, many: int) -> None:

@@ -538,7 +538,8 @@ async def another_service_replaces_the_topic_catalog(harness):
     await harness.succeeds("--config", str(other), "sync", "--drop-topic", "invoice.sent")
     harness.configure({"deadline_s": 9}, endpoints=SECTION)  # a reload checks the topic catalog immediately
     await harness.shows()
-    await harness.sql(f"UPDATE outbox.operation SET at = {LONG_AGO}")
+    removed_at = f"jsonb_build_object('invoice.sent', {LONG_AGO})"
+    await harness.sql(f"UPDATE outbox.endpoint_setting SET topics_removed_at = {removed_at}")
     finding = yield
     assert "(invoice.sent)" in finding["cause"]
     await harness.apply(finding, "sync")

@@ -490,7 +490,7 @@ async def test_redriven_job_is_overdue_only_one_run_interval_after_the_redrive(
     await run(installation)
     await installation.command("dead", "redrive", "--all", "--yes")
     assert await finding_codes(installation) == []
-    await connection.execute("UPDATE outbox.operation SET at = at - interval '7 min'")
+    await connection.execute("UPDATE outbox.redrive SET redriven_at = redriven_at - interval '7 min'")
     assert await finding_codes(installation) == ["jobs_overdue"]
 
 

@@ -5,7 +5,10 @@
 -- the caller runs resume.sql.
 --
 -- locks   the backfill's row, after destination_lock.sql.
--- index   backfill_pkey.
+-- index   backfill_pkey; backfill_erasure_pkey.
+WITH erasures AS (
+    DELETE FROM outbox.backfill_erasure e WHERE e.destination = %(destination)s
+)
 UPDATE outbox.backfill b
    SET ended_at = now(), pause_why = CASE WHEN coalesce(b.pause_until > now(), true) THEN b.pause_why END
  WHERE b.destination = %(destination)s AND b.ended_at IS NULL AND b.aborted_at IS NULL

@@ -1,25 +1,12 @@
--- Scans a destination's audit log backward from the id `before`, for the jobs that were erased since the backfill of
--- `destination` started. An erased job keeps its topic and idempotency key, which identify its event. Returns one row
--- per entry, whose key is null unless the entry is such an erasure. `is_recent` is false for entries that are older
--- than the backfill, with a minute's allowance for the transactions that were open when it started.
+-- Returns the next `batch_size` jobs after the id `after` that were erased during the backfill of `destination`. An
+-- erased job keeps its topic and idempotency key, which identify its event. Both are null if the job has been deleted.
 --
 -- locks   none.
--- index   backfill_pkey; operation_destination; job_pkey.
--- order   newest first.
-SELECT o.id, o.at >= b.started_at - interval '1 min' AS is_recent, j.topic, j.idempotency_key
-  FROM outbox.backfill b
- CROSS JOIN LATERAL (
-       SELECT k.id, k.at, k.verb, k.job_id
-         FROM outbox.operation k
-        WHERE (k.destination, k.id) < (%(erased_from)s::text, %(before)s::bigint) AND k.destination >= %(erased_from)s::text
-        ORDER BY k.destination DESC, k.id DESC
-        LIMIT %(batch_size)s
-       ) o
-  LEFT JOIN LATERAL (
-       SELECT k.topic, k.idempotency_key
-         FROM outbox.job k
-        WHERE k.id = o.job_id AND o.verb = 'erase' AND o.at >= b.started_at - interval '1 min'
-        LIMIT 1
-       ) j ON true
- WHERE b.destination = %(destination)s
- ORDER BY o.id DESC
+-- index   backfill_erasure_pkey; job_pkey.
+-- order   id.
+SELECT e.job_id AS id, j.topic, j.idempotency_key
+  FROM outbox.backfill_erasure e
+  LEFT JOIN LATERAL (SELECT k.topic, k.idempotency_key FROM outbox.job k WHERE k.id = e.job_id LIMIT 1) j ON true
+ WHERE e.destination = %(destination)s AND e.job_id > %(after)s::bigint
+ ORDER BY e.job_id
+ LIMIT %(batch_size)s

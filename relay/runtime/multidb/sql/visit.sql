@@ -3,8 +3,9 @@
 -- connection.
 --
 -- `change_token` is null while a job is pending or running, or other work exists. Otherwise it is a string that changes
--- when the newest job, operation or gauge sample changes, when the next timer changes, when the sample becomes older
--- than `maintenance_every_s`, and when the connection reaches a different database or a restarted server.
+-- when the newest job, operation or gauge sample changes, when operations are deleted, when the next timer changes,
+-- when the sample becomes older than `maintenance_every_s`, and when the connection reaches a different database or a
+-- restarted server.
 --
 -- The `findings` parameter contains the problems that this replica has found with itself, or null. They expire together
 -- with the visit (last_visit.sql). Until the previous replica's visit expires, the `findings` column also keeps that
@@ -45,6 +46,7 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                          OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
+                        (SELECT d.deleted_at FROM outbox.log_deletion d),
                         (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
                         (SELECT ROW(m.taken_at, m.taken_at < now() - %(maintenance_every_s)s::float8 * interval '1 s')
                            FROM outbox.sample m),

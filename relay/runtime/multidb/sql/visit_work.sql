@@ -124,7 +124,9 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
        (\ir unlisted_json.sql
        ) AS unlisted,
        (n.job_at > s.taken_at AND n.job_at <= now()
-        OR (SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1) BETWEEN s.taken_at AND now()
+        -- A deletion from the audit log may have removed a newer operation.
+        OR greatest((SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
+                    (SELECT d.deleted_at FROM outbox.log_deletion d)) BETWEEN s.taken_at AND now()
            AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)
         OR s.taken_at NOT BETWEEN now() - %(maintenance_every_s)s::float8 * interval '1 s' AND clock_timestamp()
            AND (n.job_at IS NOT NULL
