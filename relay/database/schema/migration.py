@@ -14,7 +14,7 @@ from relay.errors import SchemaError
 _HEADER = re.compile(r"^-- (old replicas|oldest release|transaction): +(.*)$", re.MULTILINE)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Migration:
     """One file of `schema/migrations/`.
 
@@ -30,7 +30,7 @@ class Migration:
     transactional: bool
     oldest_release: str | None = None
 
-    @property
+    @functools.cached_property
     def checksum(self) -> str:
         """SHA-256 of the file, in hexadecimal."""
         return hashlib.sha256(self.sql).hexdigest()

@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Sequence
 
 from relay.database.schema.functions import LAST_VERSION_WITH_BODIES, changed_functions
-from relay.database.schema.migration import Migration, load_migrations
+from relay.database.schema.migration import Migration, known_migrations
 from relay.database.schema.objects import objects_setting
 from relay.database.schema.single_login import strip_role_statements
 from relay.database.statements import SQL
@@ -215,9 +215,9 @@ def script_parts(after: int, *, one_login: bool, trusts_roles: bool = False) -> 
     Most parts do not depend on `after`, so the app stores them only once.
     """
     after = max(after, 0)
-    pending = [m for m in load_migrations() if m.version > after]
+    pending = [m for m in known_migrations() if m.version > after]
     if not pending:
-        raise SchemaError(f"no migration after {after}: the latest in this version is {load_migrations()[-1].name}")
+        raise SchemaError(f"no migration after {after}: the latest in this version is {known_migrations()[-1].name}")
     # A role may default to standard_conforming_strings = off, which would change the meaning of backslashes in
     # patterns.
     parts = [_SCRIPT_HEADER, b"SET LOCAL standard_conforming_strings = on;"]
