@@ -59,6 +59,18 @@ class QuotaExceededError(RelayError):
         self.retry_after_s = retry_after_s
 
 
+class OrderAtRiskError(RelayError):
+    """A redrive or routing has queued jobs that may arrive after a newer job, and could not withdraw them."""
+
+    def __init__(self, ids: Collection[int]) -> None:
+        jobs = f"job{'s' * (len(ids) > 1)} {', '.join(map(str, ids))}"
+        super().__init__(
+            f"the jobs of the last batch were queued, but {jobs} could not be withdrawn and may arrive after a newer "
+            "job of the same entity; look for a session that locks outbox.job, and cancel the jobs that are still "
+            "waiting; after a delivery, resend the entity's newest job"
+        )
+
+
 class UnreadableCredentialsError(RelayError):
     """An endpoint's credentials cannot be decrypted, because the encryption key is missing or the row is corrupt."""
 

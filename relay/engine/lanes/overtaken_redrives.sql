@@ -2,7 +2,7 @@
 -- overtaken.sql. No job can pass a dead job that blocks its lane.
 --
 -- Until `relay migrate` has built the entity indexes, lookups would scan the table, so every job counts as overtaken.
--- So does a copy that withdraw_arrivals.sql has marked, because its id does not show which jobs are newer.
+-- So does a copy that check_arrivals.sql has marked, because its id does not show which jobs are newer.
 WITH candidates AS MATERIALIZED (
     SELECT j.id, j.destination, j.entity_key, j.id AS after_id, false AS goes_last,
            \ir overtakable_since.sql,

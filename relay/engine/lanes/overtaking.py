@@ -2,7 +2,7 @@
 
 Redrives and routing first apply the rule in overtaken.sql. However, an empty lane has no row to lock, so a newer job
 can be committed and claimed before their transaction commits. They therefore add their jobs on hold. Once every claim
-can see those jobs, a second check releases them, or makes the overtaken ones dead letters.
+can see those jobs, a second check releases them, or *withdraws* the overtaken ones: makes them dead letters.
 """
 
 import asyncio
@@ -12,16 +12,22 @@ from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import NamedTuple
 
-from relay.database.connection.errors import CONFLICT_ERRORS
+from relay.database.connection.errors import CONFLICT_ERRORS, UNAVAILABLE_ERRORS
 from relay.database.connection.pool import Database, Transaction
+from relay.database.row import Row
 from relay.engine.lanes import locking
-from relay.errors import LaneContentionError
+from relay.errors import OrderAtRiskError
 
 # If the process dies before the second check, the jobs are sent after this time.
 _HOLD_S = 30.0
 # Claims take milliseconds, so a transaction that stays open for longer belongs to an application.
 _MAX_WAIT_S = 1.0
+# How long the second check retries a locked job. An overtaken job must be withdrawn or reported before its hold ends.
+# A job that is in order is only delayed by its hold, so the caller waits less for it.
+_MAX_WITHDRAW_S = 25.0
+_MAX_RELEASE_S = 3.0
 _POLL_S = 0.005
+_MAX_POLL_S = 0.25
 
 
 class Arrival(NamedTuple):
@@ -59,22 +65,39 @@ class OrderGuard:
 
 @contextlib.asynccontextmanager
 async def guard_order(database: Database) -> AsyncIterator[OrderGuard]:
-    """Encloses a transaction that redrives or routes jobs. The caller must notify the replicas afterward."""
+    """Encloses a transaction that redrives or routes jobs. The caller must notify the replicas afterward.
+
+    Raises OrderAtRiskError if the transaction has committed a job that may arrive after a newer job.
+    """
     guard = OrderGuard()
     yield guard
-    if not guard.lanes:
-        return
-    await _wait_for_open_claims(database)
-    # The caller's change is committed, so a conflict must not make the caller repeat it.
-    with contextlib.suppress(*CONFLICT_ERRORS, LaneContentionError):
-        if overtaken := await _release(database, guard.lanes):
-            ids = [job_id for lane in overtaken for job_id in lane.ids]
-            copy_ids = [job_id for lane in overtaken for job_id in lane.ids if job_id > lane.after_id]
-            async with locking.lock(
-                database, {(lane.destination, lane.entity_key) for lane in overtaken}
-            ) as transaction:
-                withdrawn = await transaction.fetch("withdraw_arrivals", {"ids": ids, "copy_ids": copy_ids})
-            guard.overtaken = {row.id for row in withdrawn}
+    if guard.lanes and (at_risk := await _check_until_decided(database, guard)):
+        raise OrderAtRiskError(sorted(at_risk))
+
+
+async def _check_until_decided(database: Database, guard: OrderGuard) -> list[int]:
+    """Repeats the second check for the lanes with a locked job. Returns the jobs that may arrive out of order."""
+    lanes, started, pause_s, began_s = guard.lanes, list[int](), _POLL_S, time.monotonic()
+    at_risk, has_waited = [job_id for lane in lanes for job_id in lane.ids], False
+    while True:
+        # The caller's change is committed, so an error must not make the caller repeat it.
+        with contextlib.suppress(*CONFLICT_ERRORS, *UNAVAILABLE_ERRORS):
+            if not has_waited:
+                await _wait_for_open_claims(database)
+                has_waited = True
+            checked = list(zip(lanes, await _check(database, lanes), strict=True))
+            guard.overtaken.update(job_id for _, row in checked for job_id in row.dead_ids)
+            started += [job_id for _, row in checked for job_id in row.started_ids]
+            at_risk = [job_id for lane, row in checked if row.is_locked and row.is_overtaken for job_id in lane.ids]
+            can_release = time.monotonic() - began_s < _MAX_RELEASE_S
+            lanes = [lane for lane, row in checked if row.is_locked and (row.is_overtaken or can_release)]
+            await locking.advance(
+                database, {(lane.destination, lane.entity_key) for lane, row in checked if row.dead_ids}
+            )
+        if not lanes or time.monotonic() - began_s >= _MAX_WITHDRAW_S:
+            return started + at_risk
+        await asyncio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _MAX_POLL_S)
 
 
 async def _wait_for_open_claims(database: Database) -> None:
@@ -85,16 +108,13 @@ async def _wait_for_open_claims(database: Database) -> None:
         open_claims &= set(await database.fetch("lane_writers", {}))
 
 
-async def _release(database: Database, lanes: Sequence[_HeldLane]) -> list[_HeldLane]:
-    """Releases the lanes that are still in order, and returns the others."""
+async def _check(database: Database, lanes: Sequence[_HeldLane]) -> list[Row]:
     parameters = {
         "destinations": [lane.destination for lane in lanes],
         "entity_keys": [lane.entity_key for lane in lanes],
         "after_ids": [lane.after_id for lane in lanes],
-        "first_ids": [lane.ids[0] for lane in lanes],
-        "last_ids": [lane.ids[-1] for lane in lanes],
+        "job_counts": [len(lane.ids) for lane in lanes],
         "run_ats": [lane.run_at for lane in lanes],
         "ids": [job_id for lane in lanes for job_id in lane.ids],
     }
-    [rows] = await database.transact(("release_arrivals", parameters))
-    return [lanes[row.ordinal - 1] for row in rows]
+    return await database.fetch("check_arrivals", parameters)

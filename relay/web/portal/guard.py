@@ -23,7 +23,14 @@ from relay.config.portal_keys import PortalKeys
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.invalid_text import translate_text_errors
 from relay.database.connection.pool import Database
-from relay.errors import InvalidFieldError, NotFoundError, ProxyDownError, QuotaExceededError, RelayError
+from relay.errors import (
+    InvalidFieldError,
+    NotFoundError,
+    OrderAtRiskError,
+    ProxyDownError,
+    QuotaExceededError,
+    RelayError,
+)
 from relay.model.portal import PortalPolicy
 from relay.operator.endpoints.portal_links import PortalSessions
 from relay.telemetry import event
@@ -37,6 +44,7 @@ from relay.web.portal.templating import Templating
 from relay.web.ui.rejected_form import REJECTION_STATUSES, showing_again
 
 COOKIE = "portal_session"
+_ORDER_AT_RISK = "An event was queued, but may arrive after a newer event. After its delivery, resend the newer event."
 _UNSAVED_FIELD_LABELS = {"url": "URL", "description": "Description", "filter": "Filter"}
 
 Handler = Callable[[Request], Awaitable[Response]]
@@ -217,6 +225,9 @@ class Guard:
                 return self.error_response(request, _to_http_error(error))
             except NotFoundError:
                 return self.error_response(request, HTTPException(404))
+            except OrderAtRiskError as error:
+                event(logging.WARNING, "portal_unavailable", why=str(error))
+                return self.error_response(request, HTTPException(409, _ORDER_AT_RISK))
             except (RelayError, *DATABASE_ERRORS) as error:
                 reason = (
                     f"endpoints.proxy does not work: {error.why}" if isinstance(error, ProxyDownError) else str(error)

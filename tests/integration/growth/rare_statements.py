@@ -13,8 +13,7 @@ _ARRIVAL = {"destinations": ["billing"], "entity_keys": ["one"], "ids": ["{due}"
 _PARAMETERS = {
     "hold_arrivals": {**_ARRIVAL, "hold_s": 30.0},
     "lane_writers": {},
-    "release_arrivals": {**_ARRIVAL, "first_ids": ["{due}"], "last_ids": ["{due}"], "run_ats": [None]},
-    "withdraw_arrivals": {"ids": ["{done}"], "copy_ids": []},
+    "check_arrivals": {**_ARRIVAL, "job_counts": [1], "run_ats": ["2020-01-01Z"]},
     "copies_scan": {"destination": "billing", "after": 0, "batch_size": 100},
     "endpoint_chore_done": {"name": "{down}", "added": []},
     "endpoint_delivered_late": {**_LATE, "finished_from": "2020-01-01Z"},

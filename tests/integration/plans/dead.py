@@ -40,6 +40,10 @@ CASES: dict[str, Parameters] = {
     "route": {"ids": [*range(101, 201)], "force": False, "actor": "test", "why": None},
     "lock_unrouted": {"ids": [*range(101, 201)]},
     "hold_arrivals": {**ARRIVALS, "hold_s": 30.0},
-    "release_arrivals": {**ARRIVALS, "first_ids": [1] * 100, "last_ids": [2] * 100, "run_ats": [None] * 100},
-    "withdraw_arrivals": {"ids": [*range(201, 301)], "copy_ids": [300]},
+    "check_arrivals": {
+        **ARRIVALS,
+        "ids": [*range(201, 301)],
+        "job_counts": [1] * 100,
+        "run_ats": ["2020-01-01Z"] * 100,
+    },
 }

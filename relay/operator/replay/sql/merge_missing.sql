@@ -9,7 +9,7 @@
 --   unknown         the number of jobs to copy that a producer may have addressed to the source
 --   unknown_until   the latest created_at of those jobs
 --   lacking         the number of jobs that are not copied because a rule discarded them at the source, or because
---                   routing placed them behind a newer job; see withdraw_arrivals.sql
+--                   routing placed them behind a newer job; see check_arrivals.sql
 --
 -- Two jobs belong to the same event if they have the same idempotency key, topic, entity key and created_at (the
 -- transaction's start time). A null entity key at the destination matches any key, because erasing a job clears its
