@@ -50,7 +50,8 @@ CREATE TABLE outbox.replay_job (
     entity_key   text        NOT NULL,               -- '' for an unordered job, since a primary key allows no NULL
     job_id       bigint      NOT NULL,
 
-    -- The job's original values of the columns that a replay overwrites. `relay replay stop` restores them.
+    -- The job's original values of the columns that a replay overwrites. A stop or a refusal restores them, but takes
+    -- `attempts`, `run_at` and `answer` from outbox.delivery. Only 1.21.0 reads those three columns here.
     redrive      boolean     NOT NULL,
     attempts     integer     NOT NULL,
     priority     smallint    NOT NULL,

@@ -11,7 +11,6 @@ from relay.database.bisect import apply_skipping_locked
 from relay.database.connection.errors import CONFLICT_ERRORS
 from relay.database.connection.pool import Database, Transaction
 from relay.database.wake import notify_replicas
-from relay.engine.lanes import locking as lanes
 from relay.engine.resend import store as resends
 from relay.model.notification import NotifyCommand
 from relay.replay.scan import scan_delivered
@@ -192,11 +191,16 @@ class Replayer:
         """Restores the jobs that need not finish to their state before the replay. Skips locked jobs."""
 
         async def restore(batch: Sequence[_UnfinishedJob], *, wait_for_locks: bool) -> Sequence[None]:
-            lane_keys = {(replay.destination, job.entity_key) for job in batch if job.entity_key}
-            async with lanes.lock(self._database, lane_keys, wait_for_locks=wait_for_locks) as transaction:
-                planned = await resends.plan_stop(transaction, [job.id for job in batch], force=replay.stop_forced)
-                parameters = {"replay_id": replay.id, "destination": replay.destination, "ids": planned.ids}
-                await transaction.fetch("replay_restore", parameters)
+            await resends.stop(
+                self._database,
+                replay.destination,
+                [(job.id, job.entity_key or None) for job in batch],
+                force=replay.stop_forced,
+                actor=f"replay {replay.id}",
+                why=None,
+                replay_id=replay.id,
+                wait_for_locks=wait_for_locks,
+            )
             return ()
 
         await apply_skipping_locked(unfinished, restore)

@@ -64,7 +64,8 @@ tracked AS (
            f.delivered_at, f.locked_by
       FROM found f
      WHERE f.replay_id IS NOT NULL
-        ON CONFLICT (replay_id, due, entity_key, job_id) DO UPDATE SET finished_at = excluded.finished_at
+        ON CONFLICT (replay_id, due, entity_key, job_id) DO UPDATE
+           SET finished_at = excluded.finished_at, redrive = excluded.redrive
 ),
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, job_id, destination, detail)

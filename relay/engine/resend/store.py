@@ -116,16 +116,20 @@ async def stop(
     dry_run: bool = False,
     actor: str,
     why: str | None,
+    replay_id: int | None = None,
+    wait_for_locks: bool = True,
 ) -> Stopped:
     """Stops the resend of `jobs`, which are (id, entity key) pairs, and of their entities' other jobs.
 
-    Entities that have begun finish, unless `force` is true.
+    Entities that have begun finish, unless `force` is true. With a `replay_id`, only that replay's jobs are restored.
     """
     ids = [job_id for job_id, _ in jobs]
     if dry_run:
         planned = await plan_stop(database, ids, force=force, dry_run=True)
         return Stopped(len(planned.ids), planned.finishing, planned.running)
-    async with lanes.lock(database, {(destination, key) for _, key in jobs if key is not None}) as transaction:
+    lane_keys = {(destination, key) for _, key in jobs if key is not None}
+    async with lanes.lock(database, lane_keys, wait_for_locks=wait_for_locks) as transaction:
         planned = await plan_stop(transaction, ids, force=force)
-        restored = await transaction.fetch("resend_restore", {"ids": planned.ids, "actor": actor, "why": why})
+        parameters = {"ids": planned.ids, "replay_id": replay_id, "actor": actor, "why": why}
+        restored = await transaction.fetch("resend_restore", parameters)
     return Stopped(len(restored), planned.finishing, planned.running)

@@ -11,14 +11,17 @@
 --
 -- fence   The job's last attempt was recorded by this transaction.
 -- locks   The endpoints, SKIP LOCKED. settle.sql has already locked the jobs.
--- index   job_pkey; attempt_pkey; redrive_pkey; delivery_pkey; endpoint_pkey.
+-- index   job_pkey; attempt_pkey; redrive_pkey; replay_running and replay_job_pkey; delivery_pkey; endpoint_pkey.
 -- order   By id.
 WITH ended AS MATERIALIZED (
-    SELECT j.id, 'refusal' AS verb, 'the receiver kept returning 409, so the resend has ended' AS why
+    SELECT j.id, j.entity_key, false AS only_replayed,
+           (SELECT p.id FROM outbox.replay p WHERE p.ended_at IS NULL AND p.destination = j.destination) AS replay_id,
+           'refusal' AS verb, 'the receiver kept returning 409, so the resend has ended' AS why
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
            -- A replay sets `scheduled_at` instead of recording a redrive.
-           SELECT k.id, k.claims, k.status, (SELECT d.resend = 'stopped' FROM \ir last_delivery.sql d) AS is_stopped,
+           SELECT k.id, k.destination, k.entity_key, k.claims, k.status,
+                  (SELECT d.resend = 'stopped' FROM \ir last_delivery.sql d) AS is_stopped,
                   greatest(k.created_at, k.scheduled_at, \ir redriven_at.sql) AS resent_at
              FROM outbox.job k
             WHERE k.id = i.id AND (k.status IN ('pending', 'dead')) IS TRUE

@@ -66,7 +66,7 @@ replayed AS MATERIALIZED (
 ),
 removed_from_replay AS (
     -- Remove the job from any running replay. Otherwise stopping the replay could undo this redrive; see
-    -- replay_restore.sql.
+    -- resend_restore.sql.
     DELETE FROM outbox.replay_job r
      USING replayed d
      WHERE r.replay_id = ANY (ARRAY[d.replay_id]) AND r.due = d.due AND r.entity_key = d.entity_key AND r.job_id = d.id

@@ -225,8 +225,7 @@ class Guard:
                 return self.error_response(request, _to_http_error(error))
             except NotFoundError:
                 return self.error_response(request, HTTPException(404))
-            except OrderAtRiskError as error:
-                event(logging.WARNING, "portal_unavailable", why=str(error))
+            except OrderAtRiskError:
                 return self.error_response(request, HTTPException(409, _ORDER_AT_RISK))
             except (RelayError, *DATABASE_ERRORS) as error:
                 reason = (

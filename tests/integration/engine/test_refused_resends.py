@@ -118,8 +118,7 @@ async def test_job_details_show_the_refusal_after_the_delivery(store, jobs, rese
     assert [request.status for request in details.job.story.requests] == [204, 409, 409, 409]
 
 
-@pytest.mark.usefixtures("delivered")
-async def test_replay_counts_a_refused_job_separately(store, jobs):
+async def refuse_a_replay(store, jobs):
     replays, replayer = Replays(store.database, configured=["a"]), Replayer(store.database)
     selection = Selection(destination="a")
     started = await replays.start(await replays.plan(selection), selection, rate_per_s=1e6, why=None)
@@ -128,5 +127,17 @@ async def test_replay_counts_a_refused_job_separately(store, jobs):
     await jobs.connection.execute("UPDATE outbox.job SET run_at = now()")
     await fail(store, jobs, 409, 409, 409)
     await replayer.step()
-    replay = await replays.show(started.id)
+    return await replays.show(started.id)
+
+
+async def test_refused_replay_restores_the_priority_and_the_scheduled_time(store, jobs, delivered):
+    before = await jobs.row(delivered)
+    await refuse_a_replay(store, jobs)
+    after, names = await jobs.row(delivered), (*DELIVERY, "priority", "scheduled_at", "redrive")
+    assert [after[name] for name in names] == [before[name] for name in names]
+
+
+@pytest.mark.usefixtures("delivered")
+async def test_replay_counts_a_refused_job_separately(store, jobs):
+    replay = await refuse_a_replay(store, jobs)
     assert (replay.state, replay.delivered, replay.refused_jobs, replay.dead) == ("done", 0, 1, 0)

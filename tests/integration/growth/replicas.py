@@ -207,7 +207,7 @@ def _with_a_replay(outbox: Outbox) -> list[Execution]:
         replica.start()
         found = replica.first("replay_next replay_scan replay_due resend_plan resend_start replay_close")
         run_command(outbox.installation, "replay stop {replay}".format_map(outbox.names))
-        return found + replica.first("resend_stop replay_restore")
+        return found + replica.first("resend_stop resend_restore")
 
 
 def _with_a_deleted_endpoint(outbox: Outbox) -> list[Execution]:

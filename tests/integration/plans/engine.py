@@ -296,7 +296,7 @@ CASES = {
             "force": False,
         },
     ),
-    "replay_restore": given("replay_restore", {"replay_id": 1, "destination": "plain", "ids": [1]}),
+    "resend_restore, replay": given("resend_restore", {"replay_id": 1, "ids": [1], "actor": "ada", "why": None}),
     "prune_destination_jobs": given(
         "prune_destination_jobs",
         {"destinations": ["plain"], "age_s": 86_400.0, "limit": 10, "after": None, "ahead_s": 0.0},

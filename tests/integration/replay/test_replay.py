@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from relay.database.connection.pool import Database
+from relay.engine.resend import store as resends
 from relay.errors import RelayError
 from relay.maintenance.deletion import prune_jobs
 from relay.model.delivery import Job, Settlement
@@ -20,9 +21,9 @@ from relay.operator.jobs.single import Jobs as JobViewer
 from relay.operator.replay.replays import Replay, Replays
 from relay.replay.replayer import Replayer
 from relay.text.times import format_time
-from tests.support.engine.jobs import Jobs, claim, claim_ids, done, reclaim, retry, webhook
+from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, reclaim, retry, webhook
 from tests.support.engine.store import Store
-from tests.support.queries import Connection, column
+from tests.support.queries import Connection, column, rows
 
 
 class Replaying:
@@ -202,6 +203,83 @@ async def test_forced_stop_restores_the_jobs_that_were_not_redelivered(
     kept = await jobs.connection.execute("SELECT job_id, delivered_at, status FROM outbox.delivery")
     assert await kept.fetchall() == [(delivered[0], before[0]["finished_at"], 204)]
     assert await jobs.stranded() == []
+
+
+async def test_stop_restores_the_delivery_of_a_job_that_died_in_an_earlier_resend(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    _, later = await jobs.add_many(2, "e")
+    await deliver(store)
+    await jobs.change(later, "locked_by = '204'")
+    before = await jobs.row(later)
+    await DeadLetters(replaying.database, actor="ada").redrive(Selection(ids=(later,)))
+    await store.settle([retry(job) for job in await claim(store)])
+    await jobs.change(later, "run_at = now()")
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    replay = await replaying.start(with_later=True)
+    assert await jobs.statuses() == ["pending", "pending"]
+    await replaying.replays.stop(replay.id, why=None, force=True)
+    await replaying.replayer.step()
+    assert await jobs.row(later) == {**before, "claims": 3, "redrive": True, "revived": True}
+
+
+async def test_retention_deletes_the_deliveries_of_a_job_that_a_stopped_replay_requeued_twice(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    job_id = await jobs.add()
+    await deliver(store)
+    replay = await replaying.start()
+    await deliver(store)
+    async with replaying.database.transaction() as transaction:
+        plans = await resends.plan(transaction, [job_id])
+        await resends.start(transaction, plans, actor="", why=None, pacing=resends.Pacing(replay.id))
+    await replaying.replays.stop(replay.id, why=None)
+    for _ in range(2):
+        await replaying.replayer.step()
+    assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 1
+    assert await jobs.value("SELECT count(*) FROM outbox.delivery") == 0
+
+
+async def test_stop_restores_a_job_that_was_redriven_before_the_replay(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    job_id = await jobs.add()
+    await store.settle([dead(job, blocks=False) for job in await claim(store)])
+    await DeadLetters(replaying.database, actor="ada").redrive(Selection(ids=(job_id,)))
+    await deliver(store)
+    await jobs.change(job_id, "locked_by = '204'")
+    before = await jobs.row(job_id)
+    replay = await replaying.start()
+    await replaying.replays.stop(replay.id, why=None)
+    await replaying.replayer.step()
+    assert await jobs.row(job_id) == before
+
+
+async def test_stop_writes_an_audit_log_entry_only_for_a_job_whose_resend_has_failed(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    failed, _ = await jobs.add_many(2, "e")
+    await deliver(store)
+    replay = await replaying.start()
+    await store.settle([retry(job) for job in await claim(store)])
+    await replaying.replays.stop(replay.id, why=None, force=True)
+    await replaying.replayer.step()
+    entries = await rows(jobs.connection, "SELECT job_id, actor FROM outbox.operation WHERE verb = 'stop resend'")
+    assert (await jobs.statuses(), entries) == (["done", "done"], [(failed, f"replay {replay.id}")])
+
+
+async def test_stop_leaves_a_manual_resend_of_the_same_entity_waiting(
+    store: Store, jobs: Jobs, replaying: Replaying
+) -> None:
+    await jobs.add("e")
+    await deliver(store)
+    replay = await replaying.start(rate_per_s=0.01)
+    later = await jobs.add("e")
+    await jobs.change(later, "status = 'done', holds_lane = false, finished_at = now(), claims = 1, attempts = 1")
+    await DeadLetters(replaying.database, actor="ada").redrive(Selection(ids=(later,)))
+    await replaying.replays.stop(replay.id, why=None)
+    await replaying.replayer.step()
+    assert await jobs.statuses() == ["done", "pending"]
 
 
 async def test_stopping_a_replay_does_not_undo_a_manual_redrive(store: Store, jobs: Jobs, replaying: Replaying) -> None:
