@@ -1,8 +1,8 @@
 """Measures a function's cost as CPU time, or as a call count, which does not depend on the machine or its load."""
 
-import cProfile
 import gc
 import statistics
+import sys
 import time
 from collections.abc import Callable
 
@@ -11,12 +11,15 @@ def count_calls(work: Callable[[], object]) -> int:
     """Counts the function calls that `work` makes, including built-ins, after a warm-up run."""
     work()
     gc.disable()  # a collection would add the calls of finalizers and of Hypothesis's callback
+    events = []
+    # Unlike cProfile, this hook ignores other threads, such as xdist's.
+    sys.setprofile(lambda _frame, event, _argument: events.append(event))
     try:
-        with cProfile.Profile() as profile:
-            work()
+        work()
     finally:
+        sys.setprofile(None)
         gc.enable()
-    return sum(entry.callcount for entry in profile.getstats())
+    return events.count("call") + events.count("c_call")
 
 
 def cpu_us(work: Callable[[], object], rounds: int) -> float:
