@@ -14,7 +14,7 @@ _CHARSET = re.compile(r""";\s*charset\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECA
 
 
 def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
-    """Returns the redacted body, converted to UTF-8 if Content-Type declares another charset of the WHATWG standard."""
+    """Returns the redacted body, converted from its declared WHATWG charset unless it is already UTF-8."""
     redactions = tuple(redactions)
     # Redact before decoding as well as after, because decoding with the wrong charset would disguise credentials.
     body = redact(response.body, redactions)
@@ -22,12 +22,14 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
         encoding = header_encoding(response)
     except LookupError, OSError:  # importing a codec on first use needs a file descriptor
         encoding = None
-    if encoding is webencodings.UTF8:
+    # Servers often declare a default charset although the body is UTF-8. Text in another charset is rarely valid UTF-8.
+    is_utf_8 = "\ufffd" not in body.decode(errors="replace")[:-1] and not FOREIGN_BYTES.search(body)
+    if encoding is webencodings.UTF8 or is_utf_8:
         return body
     # A non-ASCII credential can be found only in correctly decoded text. Without such text, the whole body is withheld.
     needs_text = not all(map(str.isascii, redactions))
     if encoding is None:
-        return PLACEHOLDER if needs_text and (not body.isascii() or FOREIGN_BYTES.search(body)) else body
+        return PLACEHOLDER if needs_text else body
     text, encoding = webencodings.decode(body, encoding)
     if encoding.name.startswith("utf-16") and body != response.body:  # redaction inserted text in another encoding
         return PLACEHOLDER if needs_text else body

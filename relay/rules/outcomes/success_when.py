@@ -55,8 +55,7 @@ def _run_check(check: ResponseCheck, response: Response) -> BodyCheckError | Non
         declared = header_encoding(response) or webencodings.UTF8
     except LookupError, OSError:  # importing a codec on first use needs a file descriptor
         return BodyCheckError.NOT_TEXT
-    # Servers often declare a default charset although the body is UTF-8, and the check must not fail such a delivery.
-    # Text in another charset is rarely valid UTF-8.
+    # Valid UTF-8 takes precedence over the declared charset, as in `sanitize_body`.
     text, is_intact = _decode(raw, webencodings.UTF8)
     declared_text = text
     if declared is not webencodings.UTF8:

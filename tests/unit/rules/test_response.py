@@ -25,6 +25,8 @@ def kept(body: bytes, charset: str, *withheld: str) -> bytes:
         ("错误", "gbk", "gb2312"),
         ("Größe", "utf-16", "utf-16"),
         ("size", "utf-16-be", "UTF-16BE"),
+        ("Größe", "utf-8", "ISO-8859-1"),
+        ("size", "utf-8", "utf-16"),
         ("\ufeffGröße", "utf-8", "utf8"),
     ],
 )
