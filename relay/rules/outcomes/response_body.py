@@ -1,7 +1,9 @@
 """Prepares a response body for storage: truncates it, redacts credentials, and converts known charsets to UTF-8."""
 
+import functools
 import re
 from collections.abc import Iterable
+from encodings.aliases import aliases
 
 import webencodings
 
@@ -41,6 +43,18 @@ def sanitize_body(response: Response, redactions: Iterable[str]) -> bytes:
 def header_encoding(response: Response) -> webencodings.Encoding | None:
     """Returns the encoding that Content-Type declares, which defaults to UTF-8. Returns None for an unknown charset."""
     match = _CHARSET.search(response.headers.get("content-type", ""))
-    encoding = webencodings.lookup(match[1]) if match else webencodings.UTF8
+    name = match[1] if match else "utf-8"
+    encoding = webencodings.lookup(name) or webencodings.lookup(_labels_by_codec().get(_codec_name(name), ""))
     # The standard maps unsupported charsets such as ISO-2022-KR to "replacement", which discards even ASCII text.
     return None if encoding and encoding.name == "replacement" else encoding
+
+
+@functools.cache
+def _labels_by_codec() -> dict[str, str]:
+    """Lets a server use another name of a standard encoding, such as latin-1 or cp932, without failing its checks."""
+    return {_codec_name(label): label for label in webencodings.LABELS}
+
+
+def _codec_name(charset: str) -> str:
+    name = charset.lower().replace("-", "_")
+    return aliases.get(name, name)

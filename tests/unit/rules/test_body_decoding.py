@@ -56,7 +56,7 @@ def test_only_a_positive_contains_passes_on_a_damaged_body(body):
         ("ошибка", (PROLOG % "windows-1251" + "ошибка").encode("cp1251"), ""),
         ("ошибка", "ошибка!".encode("utf-16-le"), ""),
         ("ошибка", "ошибка".encode("utf-32-le"), "UTF-32LE"),
-        ("失敗", "失敗".encode("cp932"), "cp932"),
+        ("失敗", "失敗".encode("cp932"), "x-unknown"),
         ("失敗", (PROLOG % "ISO-2022-JP" + "失敗").encode("iso2022_jp"), ""),
     ],
 )

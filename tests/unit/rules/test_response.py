@@ -25,6 +25,11 @@ def kept(body: bytes, charset: str, *withheld: str) -> bytes:
         ("错误", "gbk", "gb2312"),
         ("Größe", "utf-16", "utf-16"),
         ("size", "utf-16-be", "UTF-16BE"),
+        ("Größe", "latin-1", "latin-1"),
+        ("エラー", "cp932", "cp932"),
+        ("エラー", "euc_jp", "eucJP"),
+        ("오류", "cp949", "MS949"),
+        ("错误", "gbk", "cp936"),
         ("Größe", "utf-8", "ISO-8859-1"),
         ("size", "utf-8", "utf-16"),
         ("\ufeffGröße", "utf-8", "utf8"),
@@ -64,7 +69,7 @@ def test_non_ascii_credential_is_redacted_in_the_charset_of_the_response() -> No
 @pytest.mark.parametrize(
     ("body", "charset"),
     [
-        ("not pässwörd".encode("latin-1"), "latin-1"),
+        ("not pässwörd".encode("cp850"), "ibm850"),
         ("not pässwörd".encode("utf-32-le"), "utf-32le"),
         ("not pässwörd.".encode("gb18030"), "gbk"),
         (f"not {SECRET} or pässwörd".encode("utf-16"), "utf-16"),
