@@ -42,7 +42,8 @@ found AS MATERIALIZED (
       FROM lane l
       LEFT JOIN LATERAL unnest(CASE WHEN l.is_overtaken THEN l.ids WHEN l.run_at IS NOT NULL THEN l.ids[1:1] END)
            AS i (id) ON true
-      LEFT JOIN LATERAL (SELECT k.status, k.attempts FROM outbox.job k WHERE k.id = i.id FOR UPDATE SKIP LOCKED) j ON true
+      LEFT JOIN LATERAL (
+           SELECT k.status, k.attempts FROM outbox.job k WHERE k.id = i.id FOR NO KEY UPDATE SKIP LOCKED) j ON true
 ),
 released AS (
     UPDATE outbox.job j

@@ -11,6 +11,7 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.endpoints.scope import TenantScope
 from relay.engine.lanes import overtaking
+from relay.operator.bulk.redrive import redrive_jobs
 from tests.support.databases import connected
 from tests.support.endpoints.fixtures import database, installation  # noqa: F401 - fixtures
 from tests.support.endpoints.installation import SECTION
@@ -27,6 +28,7 @@ WAITING_SESSIONS = "SELECT count(*) = %s FROM pg_locks WHERE NOT granted"
 # An UPDATE that reads the table counts as an open claim, so the operation cannot check the job before it is locked.
 LOCK = "UPDATE outbox.job SET priority = priority WHERE id = (SELECT id FROM outbox.job WHERE id = %s)"
 END_HOLD = "UPDATE outbox.job SET run_at = now() WHERE status IN ('pending', 'blocked')"
+IS_DUE = "SELECT run_at <= clock_timestamp() FROM outbox.job WHERE status = 'pending'"
 # Longer than the wait for open claims plus the lock timeout.
 LOCK_S = 4.0
 LONG = pytest.mark.long
@@ -181,3 +183,14 @@ async def test_overtaken_job_that_stays_locked_is_reported(operator, receiver, m
     monkeypatch.setattr(overtaking, "_MAX_WITHDRAW_S", 0.0)
     old, _, result = await race(operator, receiver, caller, locks="old")
     assert (result[0], text.format(old) in result[1]) == (code, True), result
+
+
+async def test_foreign_key_check_does_not_leave_a_redriven_job_on_hold(operator, connection):
+    old = await operator.add_job("redrive")
+    parameters = {"ids": [old], "force": False, "actor": "Ada", "why": None}
+    async with Database(operator.installation.dsn, name="redrive") as pool, connection.transaction():
+        async with overtaking.guard_order(pool) as guard:
+            async with pool.transaction() as transaction:
+                await redrive_jobs(transaction, parameters, guard)
+            assert await value(connection, IS_DUE + " FOR KEY SHARE") is False
+        assert await value(connection, IS_DUE) is True
