@@ -53,15 +53,11 @@ CREATE TABLE outbox.backfill_erasure (
 COMMENT ON TABLE outbox.backfill_erasure IS 'The jobs of a running backfill''s source or destination that were erased.';
 
 -- Replicas treat a new audit log entry as a sign that jobs may have changed. A deletion can remove an entry before they
--- have seen it, so a deletion is such a sign too.
-CREATE TABLE outbox.log_deletion (
-    latest     boolean     NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
-    deleted_at timestamptz NOT NULL,
-    CONSTRAINT log_deletion_pkey PRIMARY KEY (latest),
-    CONSTRAINT log_deletion_is_one_row CHECK (latest)
-);
+-- have seen it, so a deletion is such a sign too. Unlike a row, a sequence neither makes deletions wait for each other
+-- nor conflicts with a restore into emptied tables.
+CREATE SEQUENCE outbox.log_deleted_at MINVALUE 0 START 0;
 
-COMMENT ON TABLE outbox.log_deletion IS 'When rows of the audit log were last deleted.';
+COMMENT ON SEQUENCE outbox.log_deleted_at IS 'When audit log rows were last deleted, in microseconds since the epoch.';
 
 CREATE FUNCTION outbox.store_operation_state() RETURNS trigger
     LANGUAGE plpgsql
@@ -72,8 +68,7 @@ CREATE FUNCTION outbox.store_operation_state() RETURNS trigger
 AS $$
 BEGIN
     IF TG_OP <> 'INSERT' THEN
-        INSERT INTO outbox.log_deletion (deleted_at) VALUES (clock_timestamp())
-            ON CONFLICT (latest) DO UPDATE SET deleted_at = excluded.deleted_at;
+        PERFORM setval('outbox.log_deleted_at', (extract(epoch FROM clock_timestamp()) * 1e6)::bigint, false);
     ELSIF NEW.verb = 'redrive' AND NEW.job_id IS NOT NULL THEN
         INSERT INTO outbox.redrive (job_id, redriven_at, endpoint)
         VALUES (NEW.job_id, NEW.at, CASE WHEN starts_with(NEW.destination, 'ep.') THEN NEW.destination END)

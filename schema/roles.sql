@@ -127,7 +127,8 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON outbox.service_retention TO outbox_relay
 GRANT SELECT, INSERT, UPDATE ON outbox.membership, outbox.shared_pause TO outbox_relay;
 
 -- A trigger writes these tables; see operation_state.sql.
-GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.log_deletion TO outbox_relay;
+GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration TO outbox_relay;
+GRANT SELECT ON SEQUENCE outbox.log_deleted_at TO outbox_relay, outbox_reader;
 GRANT SELECT, DELETE ON outbox.backfill_erasure TO outbox_relay;
 
 -- `relay check` reads the strict mode. Only pg_dump reads the other tables.

@@ -6,7 +6,7 @@
 -- old replicas:   may run
 -- oldest release: 1.21
 -- transaction:    one
--- functions:      8b1a2c6b76fd
+-- functions:      74fa048143d6
 
 -- squawk-ignore-file ban-drop-column, ban-drop-function
 
@@ -47,12 +47,7 @@ CREATE TABLE outbox.backfill_erasure (
     CONSTRAINT backfill_erasure_pkey PRIMARY KEY (destination, job_id)
 );
 
-CREATE TABLE outbox.log_deletion (
-    latest     boolean     NOT NULL DEFAULT true,
-    deleted_at timestamptz NOT NULL,
-    CONSTRAINT log_deletion_pkey PRIMARY KEY (latest),
-    CONSTRAINT log_deletion_is_one_row CHECK (latest)
-);
+CREATE SEQUENCE outbox.log_deleted_at MINVALUE 0 START 0;
 
 ALTER TABLE outbox.endpoint_setting ADD COLUMN topics_removed_at jsonb NOT NULL DEFAULT '{}';
 
@@ -60,10 +55,11 @@ COMMENT ON TABLE outbox.redrive IS 'When each job was last redriven or resent.';
 COMMENT ON TABLE outbox.resend_position IS 'Where the unfinished portal resend of each endpoint continues.';
 COMMENT ON TABLE outbox.registration IS 'When each destination was first registered.';
 COMMENT ON TABLE outbox.backfill_erasure IS 'The jobs of a running backfill''s source or destination that were erased.';
-COMMENT ON TABLE outbox.log_deletion IS 'When rows of the audit log were last deleted.';
+COMMENT ON SEQUENCE outbox.log_deleted_at IS 'When audit log rows were last deleted, in microseconds since the epoch.';
 
-GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.backfill_erasure, outbox.log_deletion
+GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.backfill_erasure
    TO outbox_relay, outbox_reader;
+GRANT SELECT ON SEQUENCE outbox.log_deleted_at TO outbox_relay, outbox_reader;
 GRANT DELETE ON outbox.backfill_erasure TO outbox_relay;
 
 CREATE FUNCTION outbox.store_operation_state() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN END';

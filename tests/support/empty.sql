@@ -20,10 +20,6 @@ BEGIN
     IF used IS NOT NULL THEN
         EXECUTE 'TRUNCATE ' || used || ' CASCADE';
     END IF;
-    -- Truncating the audit log writes to this table.
-    IF pg_relation_size(to_regclass('outbox.log_deletion')) > 0 THEN
-        TRUNCATE outbox.log_deletion;
-    END IF;
     PERFORM setval(seqrelid, seqstart, false)
        FROM pg_sequence JOIN pg_class ON oid = seqrelid
       WHERE relnamespace = 'outbox'::regnamespace;

@@ -21,6 +21,6 @@ SELECT extract(epoch FROM now())::float8 AS at_s,
                            extract(epoch FROM pg_postmaster_start_time()),
                            (SELECT extract(epoch FROM s.stats_reset) FROM pg_stat_bgwriter s),
                            (SELECT sum(n.id) FROM (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 100) n),
-                           (SELECT extract(epoch FROM d.deleted_at) FROM outbox.log_deletion d))
+                           (SELECT d.last_value FROM outbox.log_deleted_at d))
        END AS era
   FROM pg_stat_clear_snapshot()

@@ -26,7 +26,6 @@ WITH needed AS (
                    ('resend_position', 'SELECT'),
                    ('registration', 'SELECT'),
                    ('backfill_erasure', 'SELECT DELETE'),
-                   ('log_deletion', 'SELECT'),
                    ('sample', 'SELECT INSERT UPDATE'),
                    ('visit', 'SELECT INSERT UPDATE DELETE'),
                    ('replica', 'SELECT INSERT UPDATE DELETE'),
@@ -53,6 +52,8 @@ WITH needed AS (
     SELECT 'SELECT on sequences outbox.job_id_seq and outbox.operation_id_seq',
            has_sequence_privilege('outbox.job_id_seq', 'SELECT')
            AND has_sequence_privilege('outbox.operation_id_seq', 'SELECT')
+     UNION ALL
+    SELECT 'SELECT on sequence outbox.log_deleted_at', has_sequence_privilege('outbox.log_deleted_at', 'SELECT')
      UNION ALL
     SELECT 'SELECT and UPDATE on sequence outbox.idle',
            has_sequence_privilege('outbox.idle', 'SELECT') AND has_sequence_privilege('outbox.idle', 'UPDATE')

@@ -4,10 +4,12 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+from psycopg import sql
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
 from tests.support.queries import column, rows, value
+from tests.support.schema.rows import connected
 
 LOG = """
 INSERT INTO outbox.operation (at, actor, verb, job_id, destination, detail)
@@ -89,3 +91,18 @@ async def test_redrive_is_deleted_with_its_job(connection):
         INSERT INTO outbox.operation (actor, verb, job_id) SELECT 'ada', 'redrive', id FROM outbox.job;
         DELETE FROM outbox.job WHERE id = 1""")
     assert await column(connection, "SELECT job_id FROM outbox.redrive") == [2]
+
+
+async def test_emptying_the_log_leaves_no_row_that_a_restore_could_conflict_with(connection, empty_log):
+    await empty_log()
+    tables = await column(connection, "SELECT tablename FROM pg_tables WHERE schemaname = 'outbox'")
+    has_rows = sql.SQL("SELECT EXISTS (TABLE outbox.{})")
+    assert [name for name in tables if await value(connection, has_rows.format(sql.Identifier(name)))] == ["migration"]
+
+
+async def test_deletions_from_the_log_do_not_block_each_other(connection, migrated):
+    await connection.execute("INSERT INTO outbox.operation (actor, verb) VALUES ('ada', 'sync'), ('bob', 'sync')")
+    async with connected(migrated) as other, connection.transaction():
+        await connection.execute("DELETE FROM outbox.operation WHERE actor = 'ada'")
+        await other.execute("SET lock_timeout = '1s'; DELETE FROM outbox.operation WHERE actor = 'bob'")
+    assert await value(connection, "SELECT count(*) FROM outbox.operation") == 0

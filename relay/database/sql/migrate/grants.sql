@@ -88,9 +88,9 @@ BEGIN
     GRANT UPDATE ON outbox.delivery TO outbox_relay;
     GRANT EXECUTE ON FUNCTION outbox.copy_missing_jobs, outbox.move_jobs TO outbox_relay;
     GRANT SELECT, INSERT ON outbox.operation TO outbox_relay;
-    GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.backfill_erasure,
-                    outbox.log_deletion
+    GRANT SELECT ON outbox.redrive, outbox.resend_position, outbox.registration, outbox.backfill_erasure
        TO outbox_relay, outbox_reader;
+    GRANT SELECT ON SEQUENCE outbox.log_deleted_at TO outbox_relay, outbox_reader;
     GRANT DELETE ON outbox.backfill_erasure TO outbox_relay;
     GRANT SELECT, INSERT, DELETE ON outbox.routing_failure TO outbox_relay;
     GRANT SELECT, INSERT, UPDATE ON outbox.mutex, outbox.erasure TO outbox_relay;

@@ -46,7 +46,7 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                          OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
-                        (SELECT d.deleted_at FROM outbox.log_deletion d),
+                        (SELECT d.last_value FROM outbox.log_deleted_at d),
                         (SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL),
                         (SELECT ROW(m.taken_at, m.taken_at < now() - %(maintenance_every_s)s::float8 * interval '1 s')
                            FROM outbox.sample m),

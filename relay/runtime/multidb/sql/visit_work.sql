@@ -126,7 +126,8 @@ SELECT (SELECT extract(epoch FROM d.at - now())::float8 FROM due d WHERE isfinit
        (n.job_at > s.taken_at AND n.job_at <= now()
         -- A deletion from the audit log may have removed a newer operation.
         OR greatest((SELECT o.at FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
-                    (SELECT d.deleted_at FROM outbox.log_deletion d)) BETWEEN s.taken_at AND now()
+                    (SELECT to_timestamp(nullif(d.last_value, 0) / 1e6) FROM outbox.log_deleted_at d))
+           BETWEEN s.taken_at AND now()
            AND (isfinite(s.taken_at) OR r.paused IS NOT NULL)
         OR s.taken_at NOT BETWEEN now() - %(maintenance_every_s)s::float8 * interval '1 s' AND clock_timestamp()
            AND (n.job_at IS NOT NULL
