@@ -21,6 +21,6 @@ WITH ended AS MATERIALIZED (
 untracked AS (
     DELETE FROM outbox.replay_job t
      USING restored r
-     WHERE t.replay_id = ANY (ARRAY[r.replay_id]) AND t.due AND t.entity_key = r.entity_key AND t.job_id = r.id
+     WHERE t.replay_id = ANY (ARRAY[r.replay_id]) AND t.due = r.due AND t.entity_key = r.entity_key AND t.job_id = r.id
 )
 SELECT r.id FROM restored r

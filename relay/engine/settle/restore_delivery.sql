@@ -29,7 +29,7 @@ restored AS (
             LIMIT 1) t ON true
      WHERE j.id = ANY (ARRAY(SELECT e.id FROM ended e)) AND j.id = k.id
        AND (t.replay_id IS NOT NULL OR NOT k.only_replayed)
-    RETURNING j.id, j.destination, j.finished_at, k.verb, k.why, t.replay_id, t.entity_key
+    RETURNING j.id, j.destination, j.finished_at, k.verb, k.why, t.replay_id, t.due, t.entity_key
 ),
 deleted_deliveries AS (
     DELETE FROM outbox.delivery d
