@@ -12,6 +12,8 @@ from typing import Literal
 from relay.errors import SchemaError
 
 _HEADER = re.compile(r"^-- (old replicas|oldest release|transaction): +(.*)$", re.MULTILINE)
+# Databases can have an earlier text of migration 79. It differs in two functions, which versions 80 and 90 replace.
+_EARLIER_CHECKSUMS = {79: "ae7ea2b4e99397381e33393244968a75335c960e64597bbb8ae0285fe6cf5ded"}
 
 
 @dataclass(frozen=True)
@@ -91,7 +93,11 @@ def _parse(name: str, sql: bytes) -> Migration:
 def compare_migrations(rows: list[tuple[int, str, str, bool]], expected: tuple[Migration, ...]) -> SchemaComparison:
     """Compares the recorded migrations (version, name, checksum, old_replicas_may_run) with this version's."""
     known = {m.version: m for m in expected}
-    changed = [name for version, name, checksum, _ in rows if version in known and known[version].checksum != checksum]
+    changed = [
+        name
+        for version, name, checksum, _ in rows
+        if version in known and checksum not in {known[version].checksum, _EARLIER_CHECKSUMS.get(version)}
+    ]
     if changed:
         return SchemaComparison(
             "changed",
