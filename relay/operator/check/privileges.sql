@@ -37,6 +37,8 @@ WITH needed AS (
                    ('replay_job', 'SELECT INSERT UPDATE DELETE'),
                    ('routing_failure', 'SELECT INSERT DELETE'),
                    ('routed_copy', 'SELECT'),
+                   ('changed_position', 'SELECT'),
+                   ('lane_start', 'SELECT INSERT UPDATE DELETE'),
                    ('mutex', 'SELECT INSERT UPDATE'),
                    ('erasure', 'SELECT INSERT UPDATE'),
                    ('expiry', 'SELECT INSERT UPDATE DELETE'),

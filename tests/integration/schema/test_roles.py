@@ -168,7 +168,7 @@ async def test_public_has_no_privileges_except_execute_on_helper_functions(conne
     # outbox.longest_wait_s calls after_endpoints, which runs with its caller's privileges. A column default and the
     # relay's triggers and statements call the others, which read only their arguments, a setting and the id stamp.
     public = ["after_endpoints", "check_job", "content_bytes", "default_priority", "is_event_topic"]
-    public += ["current_id_stamp", "has_fresh_ids"]
+    public += ["current_id_stamp", "has_fresh_ids", "position_of"]
     # roles.sql explains why these give a caller no additional rights.
     public += ["check_policies", "check_capture_policies", "store_timer"]
     assert sorted(await column(connection, query)) == sorted(public)
@@ -189,10 +189,11 @@ async def test_no_function_depends_on_the_callers_search_path(connection: Connec
     assert await column(connection, query) == ["search_path=pg_catalog, pg_temp"]
     # The names in a SQL-standard body (prosqlbody) are resolved when the function is created.
     without = (
-        "SELECT count(*) FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
+        "SELECT trim(E' \\n' FROM prosrc) FROM pg_proc WHERE pronamespace = 'outbox'::regnamespace"
         " AND NOT coalesce('search_path=pg_catalog, pg_temp' = ANY (proconfig), false) AND prosqlbody IS NULL"
     )
-    assert await value(connection, without) == 0
+    # This body names no function, operator or table.
+    assert await column(connection, without) == ["SELECT coalesce(job.relay_sequence, job.id)"]
 
 
 async def test_producer_cannot_hijack_routing_with_a_temporary_table(

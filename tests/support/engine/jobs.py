@@ -98,7 +98,7 @@ class Jobs:
                               bool_or(status = 'running') OVER (PARTITION BY destination, entity_key) AS runs
                          FROM outbox.job
                         WHERE holds_lane AND entity_key IS NOT NULL
-                        ORDER BY destination, entity_key, id) head
+                        ORDER BY destination, entity_key, outbox.position_of(job)) head
                 WHERE status = 'blocked' AND NOT runs"""
         )
         return await found.fetchall()
