@@ -253,3 +253,67 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
     FOR EACH ROW
     WHEN (NEW.holds_lane AND NEW.entity_key IS NOT NULL)
     EXECUTE FUNCTION outbox.clear_lane_start();
+
+
+-- Jobs that enter a lane late
+
+-- Returns a lane's highest job ids above `after_id`, for relay/engine/lanes/overtaken.sql. `sent_id` is for jobs that are
+-- running or have been delivered. `waiting_id` is for jobs that hold the lane.
+CREATE FUNCTION outbox.newest_jobs(
+    destination text, entity_key text, after_id bigint, OUT sent_id bigint, OUT waiting_id bigint
+)
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+    SET enable_seqscan = off
+    -- If the statistics show no finished jobs, scanning and sorting all of job_finished would look cheapest.
+    SET enable_sort = off
+    SET plan_cache_mode = force_generic_plan
+    SET jit = off
+AS $$
+#variable_conflict use_variable
+BEGIN
+    -- Row comparisons and BETWEEN keep the planner from scanning job_pkey.
+    SELECT max(c.id) INTO sent_id
+      FROM ((SELECT j.id
+               FROM outbox.job j
+              WHERE j.status IN ('done', 'discarded') AND j.entity_key BETWEEN entity_key AND entity_key
+                AND j.id > after_id AND j.destination = destination
+                AND (j.status = 'done' OR (j.redrive AND (SELECT true FROM outbox.delivery d WHERE d.job_id = j.id LIMIT 1)))
+              ORDER BY j.entity_key DESC, j.id DESC
+              LIMIT 1)
+             UNION ALL
+            SELECT j.id
+              FROM outbox.job j
+             WHERE j.status = 'running' AND j.destination = destination AND j.entity_key = entity_key
+               AND (j.id > after_id) IS TRUE
+             UNION ALL
+            SELECT p.deleted_id
+              FROM outbox.pruned_lane p
+             WHERE p.entity_hash = hashtextextended(entity_key, 0) AND p.destination = destination
+               AND p.deleted_id > after_id
+             UNION ALL
+            -- A job that is being resent, or that died during its resend, was delivered before.
+            SELECT r.id
+              FROM ((SELECT j.id, j.redrive
+                       FROM outbox.job j
+                      WHERE j.holds_lane AND j.destination = destination AND j.entity_key BETWEEN entity_key AND entity_key
+                        AND j.id > after_id
+                      ORDER BY j.destination, j.entity_key, j.id
+                      LIMIT 100)
+                     UNION ALL
+                    (SELECT j.id, j.redrive
+                       FROM outbox.job j
+                      WHERE j.status = 'dead' AND j.entity_key <> '' AND j.entity_key BETWEEN entity_key AND entity_key
+                        AND j.destination BETWEEN destination AND destination AND j.id > after_id
+                      ORDER BY j.entity_key DESC, j.destination DESC, j.id DESC
+                      LIMIT 100)) r
+             WHERE r.redrive AND (SELECT true FROM outbox.delivery d WHERE d.job_id = r.id LIMIT 1)) c;
+
+    SELECT j.id INTO waiting_id
+      FROM outbox.job j
+     WHERE j.holds_lane AND j.destination = destination AND j.entity_key BETWEEN entity_key AND entity_key
+       AND j.id > after_id
+     ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
+     LIMIT 1;
+END
+$$;
