@@ -53,7 +53,8 @@ COMMENT ON FUNCTION outbox.has_fresh_ids IS 'False if the next INSERT will advan
 --
 -- setval has no compare-and-set form, and locking the sequence would block producers. A sequence therefore always
 -- advances by at least a million, so that ids allocated between the read and setval fall within that margin. If ids are
--- already ahead of the clock, the margin is also the only protection against reusing lost ids.
+-- already ahead of the clock, the margin is also the only protection against reusing lost ids. outbox.route
+-- recognizes another session's advance by the margin.
 --
 -- Concurrent callers wait for the first caller, but not for its transaction: the lock is an uncommitted row, which is
 -- rolled back immediately. An advisory lock could be held by any role. The lock timeout replaces the application's,
@@ -80,39 +81,28 @@ $$;
 
 COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the job id sequence if this database may have lost jobs.';
 
--- A failure is only a warning, because losing the application's transaction is worse than reusing an id. The stamp then
--- stays out of date, so the next INSERT tries again.
---
--- Omitting the search_path would save little, and would cause replanning whenever the caller's search_path differs from
--- the previous caller's, as it does for the copies of a fan-out.
-CREATE FUNCTION outbox.check_id_stamp() RETURNS trigger
+-- Advances the job id sequence if necessary, and returns whether the sequence is safe. A failure is only a warning,
+-- because losing the application's transaction is worse than reusing an id. The stamp then stays out of date, so the
+-- next statement tries again. The remaining rows of this statement do not, because each could wait for the lock.
+CREATE FUNCTION outbox.try_fresh_ids() RETURNS boolean
     LANGUAGE plpgsql
-    SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF outbox.has_fresh_ids(TG_RELID) THEN
-        RETURN NULL;
+    IF current_setting('outbox.advance_failed_at', true) = statement_timestamp()::text THEN
+        RETURN false;
     END IF;
-    BEGIN
+    IF NOT outbox.has_fresh_ids('outbox.job') THEN
         PERFORM outbox.ensure_fresh_ids();
-    EXCEPTION WHEN OTHERS THEN
-        RAISE WARNING 'outbox: could not advance job ids after a restart, restore or failover: %', SQLERRM
-            USING HINT = 'The next INSERT tries again. If this warning repeats, run `relay check --schema`.';
-    END;
-    RETURN NULL;
+    END IF;
+    RETURN true;
+EXCEPTION WHEN OTHERS THEN
+    RAISE WARNING 'outbox: could not advance job ids after a restart, restore or failover: %', SQLERRM
+        USING HINT = 'The next INSERT tries again. If this warning repeats, run `relay check --schema`.';
+    PERFORM set_config('outbox.advance_failed_at', statement_timestamp()::text, true);
+    RETURN false;
 END
 $$;
-
-COMMENT ON FUNCTION outbox.check_id_stamp IS 'Advances job ids at the first INSERT after a restart, restore or failover.';
-
--- A statement trigger fires before the first id is drawn. A WHEN clause would cost several times as much as the call,
--- because PostgreSQL parses it for every statement.
-CREATE TRIGGER job_check_id_stamp BEFORE INSERT ON outbox.job
-    FOR EACH STATEMENT
-    EXECUTE FUNCTION outbox.check_id_stamp();
-
-ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_check_id_stamp;
 
 
 -- Logical replication

@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      ca69feb48564
+-- functions:      3f741c99fcce
 
 
 -- Positions; see schema/positions.sql
@@ -76,6 +76,12 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
 
 
 -- The insert trigger; see schema/insert.sql
+
+DROP TRIGGER job_check_id_stamp ON outbox.job;
+DROP FUNCTION outbox.check_id_stamp();
+
+CREATE FUNCTION outbox.try_fresh_ids() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+REVOKE EXECUTE ON FUNCTION outbox.try_fresh_ids FROM PUBLIC;
 
 
 -- Job ids; see schema/ids.sql

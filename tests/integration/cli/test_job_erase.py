@@ -219,8 +219,7 @@ async def test_only_the_first_erasure_scans_the_attempts_of_unrelated_jobs(
         (
             "ALTER TABLE outbox.job DISABLE TRIGGER ALL; DELETE FROM outbox.job; "
             "ALTER TABLE outbox.job ENABLE TRIGGER ALL, ENABLE REPLICA TRIGGER job_route_loaded, "
-            "ENABLE REPLICA TRIGGER job_follow_id, ENABLE ALWAYS TRIGGER job_check_id_stamp, "
-            "ENABLE ALWAYS TRIGGER job_clear_error_responses"
+            "ENABLE REPLICA TRIGGER job_follow_id, ENABLE ALWAYS TRIGGER job_clear_error_responses"
         ),
     ],
     ids=["delete", "truncate", "triggers disabled"],

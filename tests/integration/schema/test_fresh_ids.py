@@ -14,7 +14,7 @@ from relay.database.schema.upgrade import build_script
 from relay.errors import SchemaError
 from tests.integration.schema.migrating import each_migration_method, psql, relay
 from tests.support.postgres import Postgres
-from tests.support.queries import Connection, column, value
+from tests.support.queries import Connection, column, until, value
 from tests.support.schema.dump_restore import dump, restore
 from tests.support.schema.rows import connected, insert
 from tests.support.standby import fail_over, replication_pair
@@ -51,17 +51,15 @@ async def next_id(dsn: str) -> int:
 
 
 async def replicate(connection: Connection, job_id: int) -> None:
-    """Stores a job as logical replication does: in the replica role, and without firing statement triggers."""
+    """Stores a job as logical replication does: in the replica role, and with an earlier transaction's times."""
     sent_at = await value(connection, "SELECT now()")
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
-        await connection.execute("ALTER TABLE outbox.job DISABLE TRIGGER job_check_id_stamp")
         await connection.execute(
             "INSERT INTO outbox.job (id, created_at, run_at, destination, topic, payload) OVERRIDING SYSTEM VALUE"
             " VALUES (%s, %s, %s, 'shop', 't', '{}')",
             [job_id, sent_at, sent_at],
         )
-        await connection.execute("ALTER TABLE outbox.job ENABLE ALWAYS TRIGGER job_check_id_stamp")
 
 
 # Installing and upgrading
@@ -245,13 +243,71 @@ async def test_ids_ahead_of_the_clock_advance_by_a_million(connection: Connectio
     assert await insert(connection) == highest + MARGIN + 1
 
 
-async def test_lastval_is_the_job_id_after_the_first_insert(connection: Connection, producer: Connection) -> None:
+async def test_lastval_is_the_job_id_after_the_first_insert(connection: Connection) -> None:
     await simulate_restart(connection)
     assert await insert(connection) == await value(connection, "SELECT lastval()")
+
+
+async def test_first_insert_gives_its_copies_and_its_reminder_new_ids(connection: Connection) -> None:
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{t}'), ('b', '{t}')")
+    clock_id = await simulate_restart(connection)
+    first = await value(
+        connection, "INSERT INTO outbox.job (topic, payload, expires_at) VALUES ('t', '1', 'infinity') RETURNING id"
+    )
+    assert first > clock_id
+    assert await column(connection, "SELECT id FROM outbox.job ORDER BY destination") == [first, first + 1]
+    assert await column(connection, "SELECT job_id FROM outbox.expiry ORDER BY 1") == [first, first + 1]
+
+
+async def test_copy_of_an_unrouted_job_gets_a_new_id_before_the_first_insert(connection: Connection) -> None:
+    unrouted = await value(connection, "INSERT INTO outbox.job (topic, payload) VALUES ('t', '1') RETURNING id")
+    await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{t}'), ('b', '{t}')")
+    clock_id = await simulate_restart(connection)
+    await connection.execute("SELECT outbox.route_unrouted(%s::bigint[])", [[unrouted]])
+    assert await value(connection, "SELECT id FROM outbox.job WHERE destination = 'b'") > clock_id
+
+
+async def test_id_that_was_drawn_before_another_session_advanced_ids_is_replaced(
+    connection: Connection, producer: Connection
+) -> None:
     await simulate_restart(connection)
-    await producer.execute("CREATE TEMPORARY SEQUENCE orders START 42; SELECT nextval('orders')")
-    await producer.execute("INSERT INTO outbox.job (topic, payload) SELECT 't', '{}' WHERE false")
-    assert await value(producer, "SELECT outbox.has_fresh_ids('outbox.job') AND lastval() = 42")
+    await connection.execute("SELECT pg_advisory_lock(1)")
+    # The payload is computed after the id is drawn, and before the trigger runs.
+    statement = (
+        "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(pg_advisory_xact_lock(1)::text)) RETURNING id"
+    )
+    waiting = asyncio.create_task(value(producer, statement))
+    await until(connection, "SELECT pg_blocking_pids(%s) <> '{}'", producer.info.backend_pid)
+    first = await insert(connection)
+    await connection.execute("SELECT pg_advisory_unlock(1)")
+    assert await waiting == first + 1
+
+
+@pytest.mark.parametrize("role", ["NONE", "outbox_producer"])
+async def test_first_insert_gets_a_new_id_if_one_of_its_values_inserts_a_job(connection: Connection, role: str) -> None:
+    clock_id = await simulate_restart(connection)
+    await connection.execute("SELECT set_config('role', lower(%s), false)", [role])
+    await connection.execute(
+        "INSERT INTO outbox.job (topic, payload) VALUES ('t', to_json(outbox.enqueue_ordered('t', 'e', '1')))"
+    )
+    assert await value(connection, "SELECT min(id) FROM outbox.job") > clock_id
+
+
+async def test_explicit_id_is_kept_in_the_transaction_of_the_first_insert(connection: Connection) -> None:
+    await simulate_restart(connection)
+    async with connection.transaction():
+        await insert(connection)
+        statement = (
+            "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (7, 't', '1') RETURNING id"
+        )
+        assert await value(connection, statement) == 7
+
+
+async def test_restored_job_keeps_the_id_that_its_session_drew_last(connection: Connection) -> None:
+    job_id = await insert(connection)
+    await connection.execute("CREATE TEMPORARY TABLE saved AS TABLE outbox.job; TRUNCATE outbox.job")
+    await connection.execute("INSERT INTO outbox.job OVERRIDING SYSTEM VALUE TABLE saved")
+    assert await column(connection, "SELECT id FROM outbox.job") == [job_id]
 
 
 @pytest.mark.parametrize("isolation", list(psycopg.IsolationLevel)[1:], ids=lambda level: level.name)
@@ -282,16 +338,17 @@ async def test_first_insert_does_not_wait_for_locked_history_tables(connection: 
         assert await insert(producer) > clock_id
 
 
-async def test_failed_advance_warns_and_is_retried_by_the_next_insert(copy: str, owner: Connection) -> None:
+async def test_failed_advance_warns_once_per_insert_and_is_retried(copy: str, owner: Connection) -> None:
     clock_id = await simulate_restart(owner)
     warnings = []
     async with connected(make_conninfo(copy, user="schema_producer")) as producer:
         producer.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
         await owner.execute("ALTER TABLE outbox.mutex RENAME TO renamed")
         assert await insert(producer) == 1
+        await producer.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '1'), ('t', '2')")
         await owner.execute("ALTER TABLE outbox.renamed RENAME TO mutex")
         assert await insert(producer) > clock_id
-    assert ["could not advance job ids" in warning for warning in warnings] == [True]
+    assert ["could not advance job ids" in warning for warning in warnings] == [True, True]
 
 
 async def test_id_check_never_calls_functions_or_operators_from_a_producers_search_path(owner: Connection) -> None:

@@ -102,7 +102,6 @@ async def test_migrate_restores_trigger_firing_modes_reset_by_pg_restore_disable
     restore(postgres, tmp_path / "dump", target, "--disable-triggers", "--data-only")
     assert "trigger job_route_loaded has lost its firing mode" in relay(target, "check").stdout
     assert relay(target, "migrate").stdout.splitlines() == [
-        "restored the mode of the trigger job_check_id_stamp",
         "restored the mode of the trigger job_clear_error_responses",
         "restored the mode of the trigger job_follow_id",
         "restored the mode of the trigger job_route_loaded",

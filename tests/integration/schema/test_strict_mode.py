@@ -255,10 +255,7 @@ async def test_schema_only_dump_leaves_the_mode_off_until_it_is_set_again(
     await migrate(new_database)
     async with connected(new_database) as loaded:
         plan = await column(loaded, f"EXPLAIN ANALYZE {KEYED}")
-        assert [line.partition(":")[0] for line in plan if line.startswith("Trigger")] == [
-            "Trigger job_check_id_stamp",
-            "Trigger job_route",
-        ]
+        assert [line.partition(":")[0] for line in plan if line.startswith("Trigger")] == ["Trigger job_route"]
         await loaded.execute(b"SELECT outbox.set_strict_mode('error')")
         with pytest.raises(errors.CheckViolation, match="job_without_write"):
             await loaded.execute(KEYED.encode())

@@ -43,7 +43,7 @@ SELECT getdatabaseencoding() AS encoding, quote_ident(current_user) AS user,
        ARRAY(SELECT t.tgname::text
                FROM relation r
                JOIN pg_trigger t ON t.tgrelid = r.oid
-              WHERE t.tgname IN ('job_route_loaded', 'job_clear_error_responses', 'job_check_id_stamp', 'job_follow_id',
+              WHERE t.tgname IN ('job_route_loaded', 'job_clear_error_responses', 'job_follow_id',
                                  'operation_follow_id', 'replay_follow_id')
                 AND t.tgenabled = 'O'
               ORDER BY 1) AS lost_trigger_modes

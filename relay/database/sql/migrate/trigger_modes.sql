@@ -5,7 +5,6 @@
 ALTER TABLE outbox.job
     ENABLE REPLICA TRIGGER job_route_loaded,
     ENABLE REPLICA TRIGGER job_follow_id,
-    ENABLE ALWAYS TRIGGER job_check_id_stamp,
     ENABLE ALWAYS TRIGGER job_clear_error_responses;
 ALTER TABLE outbox.operation ENABLE REPLICA TRIGGER operation_follow_id;
 ALTER TABLE outbox.replay ENABLE REPLICA TRIGGER replay_follow_id
