@@ -57,7 +57,7 @@ def may_be_superseded(job: Job, destination: Destination) -> bool:
 
 
 def lane_discards(lane: Sequence[LaneJob], destination: Destination, rejected: Container[int]) -> list[Discard]:
-    """Returns a Discard for each job to drop from `lane`, which lists consecutive jobs of one entity in id order.
+    """Returns a Discard for each job to drop from `lane`, which lists consecutive jobs of one entity in order.
 
     `rejected` contains the ids of jobs that are known to fail the filter. All other jobs are assumed to pass. The
     caller must therefore evaluate the filter for every job that supersedes another, and call again if such a job fails

@@ -1,6 +1,8 @@
 """Discard rules: a claimed job is discarded by a fenced settle, and a waiting job under its lane's lock."""
 
+import itertools
 import math
+import random
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -29,6 +31,7 @@ from relay.rules.matching.discard import check_expiry, check_filter, may_be_supe
 from relay.rules.matching.filter_syntax import parse_filter
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, retry
 from tests.support.engine.store import Store
+from tests.support.moves import move_jobs
 
 PAST, LATER = sql.SQL("now() - interval '1 s'"), sql.SQL("now() + interval '1 d'")
 OLD = sql.SQL("now() - interval '2 h'")
@@ -55,9 +58,11 @@ class Rules:
 
     async def look(self, job: Job, *, width: int = 3) -> Discard | None:
         """Reads the lane's later jobs in batches. Returns the claimed job's discard, or None if it should be sent."""
-        from_id = job.id + 1
-        while from_id is not None:
-            [(discard, from_id)] = await self.discards.look_ahead(LATEST, [LaneRead(job, from_id)], batch_size=width)
+        from_position = job.position + 1
+        while from_position is not None:
+            [(discard, from_position)] = await self.discards.look_ahead(
+                LATEST, [LaneRead(job, from_position)], batch_size=width
+            )
         return discard
 
     async def ended(self) -> dict[int, object]:
@@ -376,3 +381,43 @@ async def test_latest_only_check_handles_entities_beyond_its_batch_limit_in_the_
         superseder.put(job, LATEST)
     assert [await superseder.step(), await superseder.step()] == [0.0, math.inf]
     assert seen == [(older, "superseded") for older, _ in lanes]
+
+
+async def shuffled_lane(jobs, rng, entity_key, topics):
+    """Inserts a job per topic, and moves many of them. Returns (id, topic) pairs in delivery order."""
+    ids = []
+    for topic in topics:
+        ids.append(await jobs.add(entity_key, topic=topic))
+        if rng.random() < 0.3:
+            await move_jobs(jobs.connection, *rng.sample(ids, rng.randint(1, len(ids))))
+    order = "SELECT array_agg(id ORDER BY outbox.position_of(j)) FROM outbox.job j WHERE entity_key = %s"
+    return [(id_, topics[ids.index(id_)]) for id_ in await jobs.value(order, entity_key)]
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_scan_supersedes_moved_jobs_only_by_their_successors(jobs, rules, seed):
+    rng = random.Random(seed)
+    lanes = [await shuffled_lane(jobs, rng, key, rng.choices("tttu", k=12)) for key in "ef"]
+    outdated = {id_ for lane in lanes for (id_, a), (_, b) in itertools.pairwise(lane[1:]) if a == b == "t"}
+    await rules.scan(LATEST, width=rng.choice([2, 3, 5]))
+    assert (await rules.ended()).keys() <= outdated
+    await rules.scan(LATEST, width=100)
+    assert (await rules.ended()).keys() == outdated
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_scan_in_small_batches_reaches_every_moved_job(jobs, rules, seed):
+    rng = random.Random(seed)
+    for key in "efg":
+        await shuffled_lane(jobs, rng, key, "t" * 8)
+    await jobs.value("UPDATE outbox.job SET created_at = now() - interval '2 h' RETURNING id")
+    await rules.scan(AGED, width=2 + seed)
+    assert await jobs.count("discarded") == 24
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_latest_only_check_keeps_the_job_with_the_last_position(store, jobs, rules, seed):
+    first, *middle, last = [id_ for id_, _ in await shuffled_lane(jobs, random.Random(seed), "e", "t" * 12)]
+    [job] = await claim(store)
+    assert (job.id, (await rules.look(job)).superseded_by) == (first, last)
+    assert (await rules.ended()).keys() == {*middle}

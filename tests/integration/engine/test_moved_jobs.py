@@ -82,12 +82,12 @@ async def test_finding_the_holder_does_not_pass_all_moved_jobs(jobs, shape):
     await jobs.value(
         "UPDATE outbox.job SET relay_sequence = %s + array_position(%s, id) RETURNING id", ids[-1], moved[shape]
     )
-    finish = "status = 'done', holds_lane = false, finished_at = now()"
     await jobs.connection.execute(
-        f"UPDATE outbox.job SET {finish} WHERE id IN (SELECT id FROM outbox.job j ORDER BY outbox.position_of(j) LIMIT 500)"
+        "UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()"
+        " WHERE id IN (SELECT id FROM outbox.job j ORDER BY outbox.position_of(j) LIMIT 500)"
     )
     await jobs.connection.execute("VACUUM outbox.job")
-    await jobs.change(await jobs.value(HOLDER), finish)
+    await jobs.change(await jobs.value(HOLDER), "status = 'done', holds_lane = false, finished_at = now()")
     async with jobs.connection.transaction():
         before = await jobs.value(ROWS_READ)
         holder = await jobs.value(HOLDER)

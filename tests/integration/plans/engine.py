@@ -205,7 +205,7 @@ def behind_superseded(planner: Planner) -> Parameters:
 def look_ahead(planner: Planner) -> Parameters:
     """Returns the parameters for a `look_ahead` scan of the last jobs in the `hot` lane."""
     last = one_blocked(planner)["id"]
-    return {**RULES, "destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_ids": [last - 100]}
+    return {**RULES, "destination": "hot", "ids": [last], "entity_keys": ["hot"], "from_positions": [last - 100]}
 
 
 def resend(planner: Planner) -> Parameters:
@@ -393,7 +393,8 @@ CASES = {
     "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
     "look_ahead": Case("look_ahead", look_ahead),
     "scan_lanes": given(
-        "scan_lanes", {**RULES, "destination": "lanes", "from_entity_key": "e19", "from_id": 0, "latest_only": ["t"]}
+        "scan_lanes",
+        {**RULES, "destination": "lanes", "from_entity_key": "e19", "from_position": 0, "latest_only": ["t"]},
     ),
     "scan_unordered": given(
         "scan_unordered",

@@ -56,7 +56,9 @@ class Rules:
         job, destination = outcome.job, self._destination
         discard = check_expiry(job, destination, time.monotonic()) or check_filter(job, destination)
         if discard is None and may_be_superseded(job, destination):
-            [(discard, _)] = await self._discards.look_ahead(destination, [LaneRead(job, job.id + 1)], batch_size=100)
+            [(discard, _)] = await self._discards.look_ahead(
+                destination, [LaneRead(job, job.position + 1)], batch_size=100
+            )
         return (
             Settlement(job, "discarded", counts_as_attempt=False, chain=outcome.chain, discard=discard)
             if discard

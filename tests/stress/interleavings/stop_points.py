@@ -67,7 +67,7 @@ STOP_POINTS = (
           "RETURNING CASE WHEN {gate} THEN j.destination END"),
     Point("rule: claimed job discarded", "settle_discarded", "RETURNING d.ordinal,",
           "RETURNING CASE WHEN {gate} THEN d.ordinal END AS ordinal,"),
-    Point("rule: looked ahead", "look_ahead", " ORDER BY c.ordinal, j.id", " WHERE {gate} ORDER BY c.ordinal, j.id"),
+    Point("rule: looked ahead", "look_ahead", " ORDER BY l.ordinal", " WHERE {gate} ORDER BY l.ordinal"),
     Point("rule: lanes scanned", "scan_lanes", "FROM judged j\n",
           "FROM (SELECT * FROM judged WHERE {gate} OFFSET 0) j\n"),
     Point("rule: waiting jobs discarded", "discard_waiting", "RETURNING j.id,",
