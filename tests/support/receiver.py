@@ -57,7 +57,7 @@ class Arrival:
 
     @property
     def sequence(self) -> int:
-        """The job's id, from `Relay-Sequence`."""
+        """The job's position, from `Relay-Sequence`. It is the id unless the job has moved."""
         return int(self.headers["Relay-Sequence"])
 
     @property

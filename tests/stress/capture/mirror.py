@@ -158,7 +158,9 @@ class _Mirror:
 
     async def _kill_sender(self, arrival: Arrival) -> bool:
         """Kills the replica that is waiting for this response, so that an already applied event is redelivered."""
-        statement = "SELECT left(locked_by, 3) FROM outbox.job WHERE id = %s AND status = 'running'"
+        statement = (
+            "SELECT left(locked_by, 3) FROM outbox.job j WHERE outbox.position_of(j) = %s AND status = 'running'"
+        )
         senders = await run(self._dsn, statement, arrival.sequence)
         for (name,) in senders:
             await self._installation.latest[name].kill()

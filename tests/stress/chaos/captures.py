@@ -18,7 +18,7 @@ SELECT a.id
  WHERE ARRAY(SELECT (j.payload #>> '{row,version}')::integer
                FROM outbox.job j
               WHERE j.destination = 'mirror' AND (j.payload #>> '{row,id}')::integer = a.id
-              ORDER BY j.id) <> ARRAY(SELECT generate_series(1, a.version))
+              ORDER BY outbox.position_of(j)) <> ARRAY(SELECT generate_series(1, a.version))
 """
 
 

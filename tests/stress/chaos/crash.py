@@ -32,26 +32,26 @@ _SLOW = json.dumps({"slow": True})
 # Reads the running jobs, including claims that have not been flushed to disk.
 _SNAPSHOT = b"""
 SELECT clock_timestamp(),
-       ARRAY(SELECT id FROM outbox.job WHERE status = 'running' ORDER BY id),
+       ARRAY(SELECT outbox.position_of(job) FROM outbox.job WHERE status = 'running' ORDER BY id),
        ARRAY(SELECT claims FROM outbox.job WHERE status = 'running' ORDER BY id)
 """
 # A claim's history row is written in the claim's transaction, so a crash keeps both or neither. The time condition
 # excludes claims made after the crash, which may reuse a claim number.
 _FORGOTTEN = b"""
-SELECT r.id
-  FROM unnest(%s::bigint[], %s::integer[]) AS r (id, claims)
+SELECT r.position
+  FROM unnest(%s::bigint[], %s::integer[]) AS r (position, claims)
  WHERE NOT EXISTS (SELECT
                      FROM chaos.history h
-                    WHERE h.job_id = r.id AND h.claims = r.claims AND h.status = 'running' AND h.at <= %s)
+                    WHERE h.position = r.position AND h.claims = r.claims AND h.status = 'running' AND h.at <= %s)
 """
 
 
 @dataclass(frozen=True)
 class Snapshot:
-    """The running jobs just before the server is killed, as parallel lists of job ids and claim numbers."""
+    """The running jobs just before the server is killed, as parallel lists of positions and claim numbers."""
 
     at: datetime
-    ids: list[int]
+    positions: list[int]
     claims: list[int]
 
 
@@ -75,12 +75,12 @@ async def crash(members: Sequence[AppDatabase], responder: Responder, rng: rando
     await asyncio.sleep(killed_s + _STARTED_S - time.monotonic())
     for member in members:
         sent = responder.unsettled(member.name, killed_s - _WRITTEN_S).union(
-            snapshot.ids if member is members[0] else ()
+            snapshot.positions if member is members[0] else ()
         )
         member.blows.append(FaultWindow("%", snapshot.at, datetime.now(UTC), frozenset(sent)))
     async with await AsyncConnection.connect(dsn, autocommit=True) as connection:
         forgotten = await (
-            await connection.execute(_FORGOTTEN, (snapshot.ids, snapshot.claims, snapshot.at))
+            await connection.execute(_FORGOTTEN, (snapshot.positions, snapshot.claims, snapshot.at))
         ).fetchall()
     return len(forgotten)
 

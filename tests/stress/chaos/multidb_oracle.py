@@ -16,9 +16,11 @@ PAGE_KINDS = ("API", "dashboard", "portal")
 # When a replica abandons a request, it frees the slot up to this long before the connection is closed.
 _NOTICE_S = 0.2
 
-_JOBS = b"SELECT id, idempotency_key, convert_to(payload::text, 'UTF8') FROM outbox.job"
-_SUCCESSES = b"SELECT id, locked_by::integer FROM outbox.job WHERE status = 'done' AND locked_by IS NOT NULL"
-_FAILURES = b"SELECT job_id, convert_from(response, 'UTF8') FROM outbox.attempt"
+_JOBS = b"SELECT outbox.position_of(job), idempotency_key, convert_to(payload::text, 'UTF8') FROM outbox.job"
+_SUCCESSES = b"""
+SELECT outbox.position_of(job), locked_by::integer FROM outbox.job WHERE status = 'done' AND locked_by IS NOT NULL
+"""
+_FAILURES = b"SELECT chaos.position(job_id), convert_from(response, 'UTF8') FROM outbox.attempt"
 
 
 class Page(NamedTuple):

@@ -20,8 +20,8 @@ Row = tuple[Any, ...]
 # Time that a replica needs after SIGCONT to notice that its leases have expired.
 _NOTICE_S = 0.5
 _JOBS = b"""
-SELECT id, destination, entity_key, status, holds_lane, idempotency_key, convert_to(payload::text, 'UTF8'),
-       discard_reason
+SELECT outbox.position_of(job), destination, entity_key, status, holds_lane, idempotency_key,
+       convert_to(payload::text, 'UTF8'), discard_reason
   FROM outbox.job
 """
 # Finds committed jobs that no longer exist. No job in a run is old enough for retention to delete it.
@@ -31,10 +31,10 @@ SELECT h.job_id, h.destination, h.entity_key
  WHERE h.was IS NULL AND NOT EXISTS (SELECT FROM outbox.job j WHERE j.id = h.job_id)
 """
 # Attempts that hit the deadline are retried, although a receiver on a busy machine may have accepted them.
-_GIVEN_UP = b"SELECT job_id, attempt FROM outbox.attempt WHERE error_class = 'deadline'"
+_GIVEN_UP = b"SELECT chaos.position(job_id), attempt FROM outbox.attempt WHERE error_class = 'deadline'"
 # A timed-out request may overlap with the lane's next job only if its own job later died or was discarded.
 _ABANDONED = b"""
-SELECT a.job_id, a.attempt
+SELECT chaos.position(a.job_id), a.attempt
   FROM outbox.attempt a
  WHERE a.error_class = 'deadline'
    AND EXISTS (SELECT FROM chaos.history h WHERE h.job_id = a.job_id AND h.status IN ('dead', 'discarded'))

@@ -35,7 +35,7 @@ SELECT %(entity)s, %(token)s, outbox.unschedule('event', %(entity)s)
 _FOLLOW = b"INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('event', %(entity)s, %(payload)s::json)"
 _CALLS = b"SELECT entity, token, run_at, took_back FROM chaos.timer_call ORDER BY id"
 _JOBS = b"""
-SELECT id, destination, payload ->> 'token', created_at
+SELECT outbox.position_of(job), destination, payload ->> 'token', created_at
   FROM outbox.job
  WHERE entity_key LIKE 'timed-%' AND topic = 'event'
 """

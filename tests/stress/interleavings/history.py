@@ -18,6 +18,7 @@ from tests.stress.interleavings.replica import RACE_ERRORS, HistoryLog, Replica
 from tests.stress.interleavings.stop_points import STOP_POINTS, stop_points
 from tests.support.engine.jobs import reclaim
 from tests.support.engine.store import Store
+from tests.support.moves import MOVE_OWN_SQL
 
 _INSERT = b"INSERT INTO outbox.job (destination, topic, entity_key, payload, priority) VALUES (%s, 't', %s, '{}', %s)"
 _RETRIES_DUE = "UPDATE outbox.job SET run_at = now() WHERE destination = %s AND status = 'pending' AND run_at > now()"
@@ -87,6 +88,7 @@ class History:
         else:
             for _ in range(self.rng.randint(2, 4)):
                 await self._insert_now()
+            await self._begin_with_moved_jobs()
             steps = self.rng.randint(12, 30)
         for step in range(steps):
             await self._move(producing=not self.silent or (step < steps // 2 and not self.scenario))
@@ -211,6 +213,9 @@ class History:
 
     async def _finish_producer(self, n: int, *, commits: bool) -> None:
         producer = self._actors.producers[n]
+        if commits and not self.scenario and self.rng.random() < 0.5:
+            await producer.execute(MOVE_OWN_SQL)
+            self.record.moves.append(f"producer {n} moves its jobs")
         await (producer.commit() if commits else producer.rollback())
         self._open[n] = 0
         self.record.moves.append(f"producer {n} {'commits' if commits else 'rolls back'}")
@@ -247,6 +252,14 @@ class History:
                 "settle_lanes",
                 stops=0.8,
             )
+
+    async def _begin_with_moved_jobs(self) -> None:
+        """Commits up to three jobs that have moved behind a job with a higher id."""
+        for _ in range(self.rng.randint(0, 3)):
+            await self._insert(self._actors.producers[0], self._lanes[0])
+        await self._insert(self._actors.control, self._lanes[0])
+        await self._actors.producers[0].execute(MOVE_OWN_SQL)
+        await self._actors.producers[0].commit()
 
     async def _insert_now(self) -> None:
         await self._insert(self._actors.control, self.rng.choice(self._lanes))

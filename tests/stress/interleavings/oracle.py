@@ -12,7 +12,8 @@ SELECT j.id, j.entity_key, j.status
    AND j.status NOT IN ('done', 'dead', 'discarded')
    AND NOT EXISTS (SELECT FROM outbox.job d
                     WHERE d.status = 'dead' AND d.holds_lane
-                      AND d.destination = j.destination AND d.entity_key = j.entity_key AND d.id < j.id)
+                      AND d.destination = j.destination AND d.entity_key = j.entity_key
+                      AND outbox.position_of(d) < outbox.position_of(j))
  ORDER BY j.id
 """
 # Jobs that were deleted although they were not dead.
@@ -47,7 +48,7 @@ async def find_violations(connection: AsyncConnection, name: str) -> list[str]:
 
 
 async def find_order_violations(connection: AsyncConnection) -> dict[str, list[str]]:
-    """Returns the claims that overtook a visible, unfinished job with a lower id, grouped by history name."""
+    """Returns the claims that overtook an earlier job that was visible and unfinished, grouped by history name."""
     found: dict[str, list[str]] = {}
     for id_, name, lane, lower, _ in await (await connection.execute(OVERTAKEN)).fetchall():
         found.setdefault(name, []).append(f"job {id_} of {lane} was claimed before {lower}, which was unfinished")

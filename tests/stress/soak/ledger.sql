@@ -28,15 +28,15 @@ $$;
 CREATE TRIGGER zz_note AFTER INSERT ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION shop.note();
 
--- A job that was overtaken gets a new id when its transaction commits.
+-- A job that was overtaken gets a new position when its transaction commits. Receivers know it by that number.
 CREATE FUNCTION shop.renumber() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
-    UPDATE shop.ledger l SET job_id = NEW.id WHERE l.job_id = OLD.id;
+    UPDATE shop.ledger l SET job_id = outbox.position_of(NEW) WHERE l.job_id = outbox.position_of(OLD);
     RETURN NULL;
 END
 $$;
 
-CREATE TRIGGER zz_note_new_id AFTER UPDATE OF id ON outbox.job
+CREATE TRIGGER zz_note_move AFTER UPDATE OF id, relay_sequence ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION shop.renumber();
 
 CREATE ROLE shop LOGIN IN ROLE outbox_producer;

@@ -8,6 +8,7 @@ CREATE TABLE chaos.history (
     at          timestamptz NOT NULL DEFAULT clock_timestamp(),
     xid         xid8        NOT NULL DEFAULT pg_current_xact_id(),
     job_id      bigint      NOT NULL,
+    position    bigint,
     destination text,
     entity_key  text,
     was         text,
@@ -25,7 +26,7 @@ CREATE TABLE chaos.history (
     discard_reason text,
     superseded_by  bigint
 );
-CREATE INDEX ON chaos.history (destination, entity_key, job_id);
+CREATE INDEX ON chaos.history (destination, entity_key, position);
 CREATE INDEX ON chaos.history (job_id);
 
 ALTER TABLE outbox.job ADD COLUMN seen pg_snapshot;
@@ -46,11 +47,11 @@ BEGIN
         RETURN NULL;
     END IF;
     INSERT INTO chaos.history (job_id, destination, entity_key, was, status, holds_lane, redrive, claims, locked_by, seen,
-                               topic, wanted, since, expires_at, discard_reason, superseded_by)
+                               topic, wanted, since, expires_at, discard_reason, superseded_by, position)
     VALUES (NEW.id, NEW.destination, NEW.entity_key, CASE TG_OP WHEN 'UPDATE' THEN OLD.status END, NEW.status,
             NEW.holds_lane, NEW.redrive, NEW.claims, NEW.locked_by, coalesce(NEW.seen, pg_current_snapshot()),
             NEW.topic, (NEW.payload ->> 'wanted')::boolean, coalesce(NEW.scheduled_at, NEW.created_at), NEW.expires_at,
-            NEW.discard_reason, NEW.superseded_by);
+            NEW.discard_reason, NEW.superseded_by, outbox.position_of(NEW));
     RETURN NULL;
 END
 $$;
@@ -64,13 +65,17 @@ CREATE TRIGGER zz_record_update AFTER UPDATE ON outbox.job
 CREATE TRIGGER zz_record_delete AFTER DELETE ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION chaos.record();
 
--- A job that was overtaken gets a new id before its transaction commits, so no other session has seen the old one.
+-- A job that was overtaken changes before its transaction commits, so no other session has seen the old values.
 CREATE FUNCTION chaos.renumber() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
-    UPDATE chaos.history h SET job_id = NEW.id WHERE h.job_id = OLD.id;
+    UPDATE chaos.history h SET job_id = NEW.id, position = outbox.position_of(NEW) WHERE h.job_id = OLD.id;
     RETURN NULL;
 END
 $$;
 
-CREATE TRIGGER zz_record_new_id AFTER UPDATE OF id ON outbox.job
+CREATE TRIGGER zz_record_move AFTER UPDATE OF id, relay_sequence ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION chaos.renumber();
+
+-- Receivers know a job by its position.
+CREATE FUNCTION chaos.position(job_id bigint) RETURNS bigint LANGUAGE sql STABLE
+    RETURN coalesce((SELECT outbox.position_of(j) FROM outbox.job j WHERE j.id = job_id), job_id);

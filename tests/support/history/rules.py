@@ -20,11 +20,13 @@ SELECT id
   FROM (SELECT DISTINCT ON (entity_key) id, discard_reason
           FROM outbox.job
          WHERE destination = 'rules' AND topic = 'state' AND entity_key IS NOT NULL AND payload ->> 'wanted' = 'true'
-         ORDER BY entity_key, id DESC) last
+         ORDER BY entity_key, outbox.position_of(job) DESC) last
  WHERE discard_reason <> 'expired'
 """
 _NEVER_TO_BE_SENT = b"""
-SELECT id FROM outbox.job WHERE (payload ->> 'wanted' = 'false' OR expires_at <= created_at) AND revived IS NULL
+SELECT outbox.position_of(job)
+  FROM outbox.job
+ WHERE (payload ->> 'wanted' = 'false' OR expires_at <= created_at) AND revived IS NULL
 """
 
 

@@ -1,8 +1,8 @@
 -- Uses the history table to find jobs that were discarded by a rule that did not apply to them. The destinations in the
 -- parameter `ruled` have the discard rules defined in rules.py.
 WITH job AS NOT MATERIALIZED (
-    SELECT h.job_id, h.destination, h.entity_key, h.topic, h.xid, h.seen, h.since, h.wanted IS NOT FALSE AS passes,
-           h.destination = ANY (%(ruled)s) AS ruled,
+    SELECT h.job_id, h.position, h.destination, h.entity_key, h.topic, h.xid, h.seen, h.since,
+           h.wanted IS NOT FALSE AS passes, h.destination = ANY (%(ruled)s) AS ruled,
            least(h.expires_at, 'infinity',
                  CASE WHEN h.destination = ANY (%(ruled)s) THEN h.since + %(max_age_s)s * interval '1 s' END) AS ends_at
       FROM chaos.history h
@@ -21,7 +21,7 @@ SELECT j.job_id, j.destination, d.discard_reason
                WHEN 'superseded' THEN j.ruled AND j.topic = 'state' AND EXISTS (
                    SELECT
                      FROM job n
-                    WHERE n.job_id = d.superseded_by AND n.job_id > j.job_id
+                    WHERE n.job_id = d.superseded_by AND n.position > j.position
                       AND (n.destination, n.entity_key, n.topic) = (j.destination, j.entity_key, j.topic)
                       AND n.passes AND n.since <= d.at AND n.ends_at >= j.ends_at
                       -- The superseding job was still waiting or running.
@@ -35,7 +35,7 @@ SELECT j.job_id, j.destination, d.discard_reason
                           SELECT
                             FROM job m
                            WHERE (m.destination, m.entity_key) = (j.destination, j.entity_key)
-                             AND m.job_id > j.job_id AND m.job_id < n.job_id AND m.topic <> j.topic
+                             AND m.position > j.position AND m.position < n.position AND m.topic <> j.topic
                              AND (m.xid = n.xid OR pg_visible_in_snapshot(m.xid, n.seen))
                              AND m.passes AND m.ends_at > d.at
                              AND NOT EXISTS (SELECT FROM chaos.history e
