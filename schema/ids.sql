@@ -25,7 +25,10 @@
 
 -- A sequence, because its value is cheap to read, is visible to every snapshot, and survives a rollback. The name sorts
 -- after job_id_seq, so that a data-only restore overwrites the stamp last.
-CREATE SEQUENCE outbox.job_id_stamp MINVALUE -9223372036854775808 START 0;
+--
+-- Monitors of sequence exhaustion must not report it. Most skip a sequence that cycles. For the others, the stamp has
+-- only 56 bits, so it stays far from the maximum. The negative range lets dumps with a 64-bit stamp be restored.
+CREATE SEQUENCE outbox.job_id_stamp MINVALUE -9223372036854775808 START 0 CYCLE;
 
 COMMENT ON SEQUENCE outbox.job_id_stamp IS 'The value of outbox.current_id_stamp when job ids were last advanced.';
 
@@ -36,7 +39,8 @@ CREATE FUNCTION outbox.current_id_stamp(job_table regclass) RETURNS bigint
     LANGUAGE sql STABLE
     RETURN pg_catalog.hashtextextended(
         pg_catalog.pg_relation_filepath(job_table),
-        (pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) * 1000000::float8)::bigint);
+        (pg_catalog.date_part('epoch', pg_catalog.pg_postmaster_start_time()) * 1000000::float8)::bigint)
+        & 72057594037927935;
 
 COMMENT ON FUNCTION outbox.current_id_stamp IS 'Identifies this copy of outbox.job and this start of the server.';
 
@@ -69,7 +73,8 @@ BEGIN
     IF NOT outbox.has_fresh_ids('outbox.job') THEN
         PERFORM setval('outbox.job_id_seq',
                        greatest((extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
-                                greatest(s.last_value, (SELECT max(j.id) FROM outbox.job j)) + 1000000))
+                                greatest(s.last_value, (SELECT max(j.id) FROM outbox.job j),
+                                         (SELECT max(m.position) FROM outbox.changed_position m)) + 1000000))
            FROM outbox.job_id_seq s;
         PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'));
     END IF;
@@ -192,6 +197,7 @@ BEGIN
 
     highest := greatest(past,
                         (SELECT max(j.id) FROM outbox.job j),
+                        (SELECT max(m.position) FROM outbox.changed_position m),
                         (SELECT max(a.job_id) FROM outbox.attempt a),
                         (SELECT max(o.job_id) FROM outbox.operation o),
                         (SELECT max(b.last_id) FROM outbox.backfill b));

@@ -1,10 +1,10 @@
 -- Separates a job's position from its id, and keeps the outbox from surprising the application's transactions.
 --
 -- why:            replicas must be able to read positions one release before producers start to write them
--- locks:          ACCESS EXCLUSIVE on outbox.job, briefly
+-- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      3f741c99fcce
+-- functions:      10ae50e3d5be
 
 
 -- Positions; see schema/positions.sql
@@ -85,3 +85,14 @@ REVOKE EXECUTE ON FUNCTION outbox.try_fresh_ids FROM PUBLIC;
 
 
 -- Job ids; see schema/ids.sql
+
+-- The stamp is shortened in the same way as outbox.current_id_stamp, so that the upgrade does not advance the ids.
+ALTER SEQUENCE outbox.job_id_stamp CYCLE;
+SELECT pg_catalog.setval('outbox.job_id_stamp',
+                         pg_catalog.pg_sequence_last_value('outbox.job_id_stamp') & 72057594037927935);
+
+
+-- Publications; see schema/ordering.sql
+
+ALTER TABLE outbox.order_check REPLICA IDENTITY FULL;
+ALTER TABLE outbox.renumbering REPLICA IDENTITY FULL;

@@ -13,6 +13,7 @@ from relay.database.schema.migration import load_migrations
 from relay.database.schema.upgrade import build_script
 from relay.errors import SchemaError
 from tests.integration.schema.migrating import each_migration_method, psql, relay
+from tests.support.moves import move_jobs
 from tests.support.postgres import Postgres
 from tests.support.queries import Connection, column, until, value
 from tests.support.schema.dump_restore import dump, restore
@@ -82,6 +83,14 @@ async def test_upgrade_advances_ids_because_the_database_may_be_a_restored_one(e
         assert await insert(connection) == 1
         await upgrade(empty)
         assert await value(connection, CLOCK_ID) < await insert(connection) < 2**53
+
+
+@each_migration_method
+async def test_upgrade_keeps_a_current_stamp(empty: str, upgrade) -> None:
+    await migrate(empty, load_migrations()[:90])
+    last_id = await next_id(empty)
+    await upgrade(empty)
+    assert await next_id(empty) == last_id + 1
 
 
 async def test_upgrade_stops_until_an_integer_foreign_key_is_widened(empty: str) -> None:
@@ -233,6 +242,18 @@ async def test_first_copy_advances_ids(connection: Connection) -> None:
     async with connection.cursor().copy("COPY outbox.job (destination, topic, payload) FROM STDIN") as copy:
         await copy.write_row(["shop", "t", "{}"])
     assert await value(connection, "SELECT id FROM outbox.job") > clock_id
+
+
+@pytest.mark.parametrize("advance", ["SELECT", "SELECT outbox.advance_ids(NULL)"], ids=["INSERT", "advance_ids"])
+async def test_ids_advance_past_a_position_that_is_ahead_of_the_clock(connection: Connection, advance: str) -> None:
+    job_id = await insert(connection, entity_key="a")
+    await connection.execute("SELECT setval('outbox.job_id_seq', %s)", [2**52])
+    [position] = await move_jobs(connection, job_id)
+    await connection.execute("ALTER SEQUENCE outbox.job_id_seq RESTART")
+    if advance == "SELECT":
+        await simulate_restart(connection)
+    await connection.execute(advance.encode())
+    assert await insert(connection) > position
 
 
 async def test_ids_ahead_of_the_clock_advance_by_a_million(connection: Connection) -> None:

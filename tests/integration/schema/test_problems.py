@@ -15,6 +15,7 @@ from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
 from relay.operator.restore.advance_ids import advance_ids
 from tests.integration.schema.migrating import relay
+from tests.support.moves import move_jobs
 from tests.support.postgres import Postgres
 from tests.support.queries import Connection
 from tests.support.schema.rows import connected, insert
@@ -192,6 +193,15 @@ async def test_sequence_check_counts_ids_reserved_by_a_running_backfill_as_used(
         assert "ids up to 9 were used" in message
         await connection.execute("UPDATE outbox.backfill SET ended_at = now()")
         assert await sequence_messages(copy) == []
+
+
+async def test_sequence_check_counts_positions_as_used(copy: str) -> None:
+    async with connected(copy) as connection:
+        job_id = await insert(connection, entity_key="a")
+        [position] = await move_jobs(connection, job_id)
+        await connection.execute("SELECT setval('outbox.job_id_seq', %s)", [job_id])
+    [message] = await sequence_messages(copy)
+    assert f"ids up to {position} were used" in message
 
 
 async def test_sequence_check_counts_job_ids_in_the_audit_log_as_used(copy: str) -> None:

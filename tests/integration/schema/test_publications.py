@@ -1,9 +1,10 @@
-"""The commands warn if a publication includes the relay's tables, and the documented fixes for that work."""
+"""A publication of the relay's tables fails no commit. The commands warn about it, and the documented fixes work."""
 
 import subprocess
 
 import psycopg
 import pytest
+from psycopg import sql
 
 from relay.database.schema.migrate import migrate
 from relay.database.schema.migration import load_migrations
@@ -14,6 +15,7 @@ from relay.local.sandbox import Sandbox
 from tests.integration.schema.migrating import relay
 from tests.support.environment import OPTIONS
 from tests.support.markdown import snippet
+from tests.support.moves import MOVE_SQL
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually
 
@@ -23,6 +25,72 @@ ORDER = """
 INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.paid', 'shop', '{{}}');
 INSERT INTO orders VALUES ({})
 """
+ORDERED_JOB = """
+INSERT INTO outbox.job (topic, destination, entity_key, payload, expires_at)
+VALUES ('order.paid', 'shop', 'orders:1', '{}', now() + interval '1 day') RETURNING id
+"""
+# AWS advises this before a migration to Aurora, which can also publish unlogged tables.
+PUBLISH_EVERYTHING = """
+ALTER TABLE outbox.order_check SET LOGGED;
+ALTER TABLE outbox.renumbering SET LOGGED;
+CREATE PUBLICATION everything FOR ALL TABLES
+"""
+
+
+def commit_overtaken_job(dsn, order_id):
+    """Commits an order and its job, after another transaction has committed a newer job of the same entity."""
+    with psycopg.connect(dsn) as slow, psycopg.connect(dsn, autocommit=True) as fast:
+        slow.execute("INSERT INTO orders VALUES (%s)", [order_id])
+        slow.execute(ORDERED_JOB)
+        fast.execute(ORDERED_JOB)
+
+
+def test_every_table_has_a_replica_identity(copy):
+    with psycopg.connect(copy) as connection:
+        connection.execute(f"{ORDERS}; SELECT outbox.capture('orders')")
+        lacking = connection.execute("""
+            SELECT oid::regclass::text FROM pg_class
+             WHERE relnamespace IN ('outbox'::regnamespace, 'outbox_capture'::regnamespace) AND relkind = 'r'
+               AND relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL""")
+        assert lacking.fetchall() == []
+
+
+def test_overtaken_transaction_commits_when_all_tables_are_published(copy):
+    with psycopg.connect(copy, autocommit=True) as connection:
+        connection.execute(f"{ORDERS}; {PUBLISH_EVERYTHING}")
+        commit_overtaken_job(copy, 1)
+        assert connection.execute("SELECT count(*) FROM outbox.job").fetchone() == (2,)
+
+
+@pytest.mark.slow
+async def test_subscriber_to_all_tables_applies_overtaken_and_moved_jobs():
+    tables = ["job", "changed_position", "expiry", "order_check", "renumbering", "strict_commit"]
+
+    def contents(connection):
+        query = sql.SQL("SELECT * FROM outbox.{} t ORDER BY t::text")
+        return {name: connection.execute(query.format(sql.Identifier(name))).fetchall() for name in tables}
+
+    with Sandbox() as sandbox:
+        options = {**OPTIONS, "wal_level": "logical", "synchronous_commit": "on"}
+        with Postgres(sandbox, options=options, tcp=True) as server:
+            await migrate(blue := server.create_database("blue"))
+            green = server.create_database("green", template="blue")
+            with psycopg.connect(blue, autocommit=True) as source, psycopg.connect(green, autocommit=True) as copy:
+                source.execute(f"{ORDERS}; SELECT outbox.set_strict_mode('warn'); {PUBLISH_EVERYTHING}")
+                # Create the slot first, because CREATE SUBSCRIPTION would hang creating it on its own server.
+                source.execute("SELECT pg_create_logical_replication_slot('green', 'pgoutput')")
+                copy.execute(ORDERS)
+                copy.execute(
+                    f"CREATE SUBSCRIPTION green CONNECTION '{blue}' PUBLICATION everything"
+                    " WITH (create_slot = off, copy_data = off)"
+                )
+                commit_overtaken_job(blue, 1)
+                [(position,)] = source.execute(MOVE_SQL, source.execute(ORDERED_JOB).fetchone())
+                source.execute("INSERT INTO orders VALUES (2)")
+
+                await eventually(lambda: copy.execute("SELECT FROM orders").rowcount == 2)
+                assert contents(copy) == contents(source)
+                assert copy.execute(ORDERED_JOB).fetchone()[0] > position
 
 
 @pytest.mark.parametrize(("tables", "warnings"), [("ALL TABLES", 1), ("TABLE orders", 0)])
