@@ -257,8 +257,9 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
 
 -- Jobs that enter a lane late
 
--- Returns a lane's highest job ids above `after_id`, for relay/engine/lanes/overtaken.sql. `sent_id` is for jobs that are
--- running or have been delivered. `waiting_id` is for jobs that hold the lane.
+-- Returns a lane's highest positions above the position `after_id`, for relay/engine/lanes/overtaken.sql. `sent_id` is for
+-- jobs that are running or have been delivered. `waiting_id` is for jobs that hold the lane, and is exact only if it is
+-- above `sent_id`. The function reads the entity's moved jobs above `sent_id`.
 CREATE FUNCTION outbox.newest_jobs(
     destination text, entity_key text, after_id bigint, OUT sent_id bigint, OUT waiting_id bigint
 )
@@ -271,6 +272,8 @@ CREATE FUNCTION outbox.newest_jobs(
     SET jit = off
 AS $$
 #variable_conflict use_variable
+DECLARE
+    moved record;
 BEGIN
     -- Row comparisons and BETWEEN keep the planner from scanning job_pkey.
     SELECT max(c.id) INTO sent_id
@@ -315,5 +318,27 @@ BEGIN
        AND j.id > after_id
      ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
      LIMIT 1;
+
+    FOR moved IN SELECT m.position, k.is_sent, k.holds_lane
+                   FROM outbox.changed_position m
+                  CROSS JOIN LATERAL (
+                        SELECT j.holds_lane,
+                               j.status IN ('done', 'running')
+                               OR (j.redrive AND (SELECT true FROM outbox.delivery d WHERE d.job_id = j.id LIMIT 1)) AS is_sent
+                          FROM outbox.job j
+                         WHERE j.id = m.job_id
+                           AND (j.relay_sequence = m.position AND j.destination = destination AND j.entity_key = entity_key)
+                               IS TRUE
+                         LIMIT 1) k
+                  WHERE m.entity_hash BETWEEN hashtextextended(entity_key, 0) AND hashtextextended(entity_key, 0)
+                    AND m.position > greatest(after_id, sent_id) AND (k.is_sent OR k.holds_lane)
+                  ORDER BY m.entity_hash DESC, m.position DESC
+    LOOP
+        waiting_id := greatest(waiting_id, CASE WHEN moved.holds_lane THEN moved.position END);
+        IF moved.is_sent THEN
+            sent_id := moved.position;
+            EXIT;
+        END IF;
+    END LOOP;
 END
 $$;

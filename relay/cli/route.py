@@ -33,7 +33,7 @@ async def route(
 ) -> int:
     """Route jobs that had no subscriber to the destinations that now subscribe to their topics.
 
-    Jobs are routed in id order. If multiple destinations subscribe, the destination whose name sorts first receives the
+    Jobs are routed in order. If multiple destinations subscribe, the destination whose name sorts first receives the
     original job. Every other destination receives a copy with a new id and the same idempotency key.
 
     A job that could arrive after a newer job of its entity is skipped, and the command exits with code 5.

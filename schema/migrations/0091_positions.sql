@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      10ae50e3d5be
+-- functions:      5ee04d9add4c
 
 
 -- Positions; see schema/positions.sql
@@ -73,6 +73,18 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
     FOR EACH ROW
     WHEN (NEW.holds_lane AND NEW.entity_key IS NOT NULL)
     EXECUTE FUNCTION outbox.clear_lane_start();
+
+
+-- Routing and backfills by position; see schema/insert.sql and schema/backfill.sql
+
+ALTER TABLE outbox.routing_failure ADD COLUMN moved_to bigint;
+CREATE INDEX routing_failure_order ON outbox.routing_failure (coalesce(moved_to, job_id));
+GRANT UPDATE ON outbox.routing_failure TO outbox_relay;
+
+CREATE FUNCTION outbox.ids_by_position(after bigint, up_to bigint, width integer) RETURNS bigint[]
+    LANGUAGE plpgsql AS 'BEGIN END';
+REVOKE EXECUTE ON FUNCTION outbox.ids_by_position FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox.ids_by_position TO outbox_relay;
 
 
 -- The insert trigger; see schema/insert.sql

@@ -18,6 +18,7 @@ from relay.database.wake import notify_replicas
 from relay.engine.lanes import locking as lanes
 from relay.errors import StoppedError
 from relay.operator.bulk.counting import EligibilityRule, JobGroup, count_batch, predict_report
+from relay.operator.bulk.delivery_order import batches_in_delivery_order
 from relay.operator.bulk.id_set import IdSet
 from relay.operator.bulk.report import Report, add_summary_reasons
 from relay.operator.bulk.summary import JobSummary
@@ -86,23 +87,24 @@ class BulkOperation:
 
     async def has_jobs(self, destination: str) -> bool:
         """Whether the destination, registered or not, has any job that this operation would select."""
-        async for jobs in self._pages(await self.pin(Selection(destination=destination, limit=1))):
+        async for jobs in self._pages(await self.pin(Selection(destination=destination, limit=1)), by_id=True):
             if jobs:
                 return True
         return False
 
-    async def _pages(self, pinned: Selection) -> AsyncIterator[list[JobSummary]]:
-        """Yields the selected jobs in pages, one page per search batch."""
+    async def _pages(self, pinned: Selection, *, by_id: bool = False) -> AsyncIterator[list[JobSummary]]:
+        """Yields the selected jobs in pages. The jobs of each lane are in delivery order, unless `by_id` is true."""
         if pinned.ids:
             yield (await self._load_summaries(pinned.ids))[: pinned.limit]
             return
         scans, remaining = await self._plan(pinned), pinned.limit
         if self._needs_full_scan(pinned):
-            total = await estimate_job_count(self._database)
-            search = Search(self._database, scans, Budget(FULL_SCAN_SIZE), self.progress, total)
+            total, scan_size = await estimate_job_count(self._database), FULL_SCAN_SIZE
+            search = Search(self._database, scans, Budget(scan_size), self.progress, total)
         else:
-            search = Search(self._database, scans, Budget(SCAN_SIZE))
-        async for ids in search.batches():
+            scan_size = SCAN_SIZE
+            search = Search(self._database, scans, Budget(scan_size))
+        async for ids in search.batches() if by_id else batches_in_delivery_order(self._database, search, scan_size):
             jobs = await self._load_eligible(pinned, ids)
             yield jobs[:remaining]
             if remaining is not None and (remaining := max(0, remaining - len(jobs))) == 0:
@@ -111,7 +113,7 @@ class BulkOperation:
                 self._raise_if_stopped()
 
     async def _plan(self, pinned: Selection) -> list[Scan]:
-        """Returns the scans that find the selected jobs, in the order in which the jobs are to be changed."""
+        """Returns the scans that find the selected jobs, and that return each lane's jobs in id order."""
         raise NotImplementedError
 
     def _is_eligible(self, _pinned: Selection, _job: JobSummary, /) -> bool:
@@ -125,10 +127,12 @@ class BulkOperation:
     async def _count_groups(self, pinned: Selection, record: IdSet | None = None) -> list[JobGroup]:
         """Counts the selected jobs by group, using the real run's search plan. Adds their ids to `record`, if given."""
         total = await estimate_job_count(self._database) if self._needs_full_scan(pinned) else None
-        groups, remaining = list[JobGroup](), pinned.limit
-        search = Search(self._database, await self._plan(pinned), Budget(), self.progress, total)
+        groups, remaining, budget = list[JobGroup](), pinned.limit, Budget()
+        search = Search(self._database, await self._plan(pinned), budget, self.progress, total)
         is_eligible = partial(self._is_eligible, pinned)
-        async for ids in search.batches():
+        # The order matters only if a limit selects some of the jobs.
+        in_order = batches_in_delivery_order(self._database, search, budget.batch_size)
+        async for ids in search.batches() if remaining is None else in_order:
             batch_groups = await count_batch(
                 self._database, ids, is_eligible, limit=remaining, max_ages_s=self._max_ages_s, record=record
             )
@@ -152,7 +156,7 @@ class BulkOperation:
         return [jobs[job_id] for job_id in ids if job_id in jobs and self._is_eligible(pinned, jobs[job_id])]
 
     async def _load_summaries(self, ids: Sequence[int]) -> list[JobSummary]:
-        """Returns the jobs with these ids, sorted by destination and id."""
+        """Returns the jobs with these ids, sorted by destination and position."""
         parameters = {"ids": list(ids), "max_ages_s": self._max_ages_s}
         [rows] = await self._database.transact(("job_summaries", parameters)) if ids else [[]]
         return [row.into(JobSummary) for row in rows]

@@ -26,8 +26,8 @@ class WaitingJobs(BulkOperation):
     async def cancel(self, selection: Selection, **options: Unpack[BulkOptions]) -> Report:
         """Cancels the selected jobs, except running ones, and unblocks their entities' next jobs in one transaction.
 
-        Jobs with an entity key are cancelled first, ordered by destination, entity key and id, followed by jobs without
-        an entity key. Unrouted jobs are cancelled in id order, and so are a tenant's jobs if job_tenant exists.
+        Jobs with an entity key are cancelled first, each lane in delivery order, followed by jobs without an entity
+        key. Unrouted jobs are cancelled oldest first, and so are a tenant's jobs if job_tenant exists.
         """
         report = Report("cancel", options.get("dry_run", False))
         pinned = await self.pin(selection)

@@ -53,7 +53,7 @@ class DeadLetters(BulkOperation):
     async def find(self, selection: Selection) -> list[JobSummary]:
         """Returns the selected dead letters, sorted by destination and id."""
         found: list[JobSummary] = []
-        async for jobs in self._pages(await self.pin(selection)):
+        async for jobs in self._pages(await self.pin(selection), by_id=True):
             found += await self._add_list_fields(jobs, BEHIND_CAP) if jobs else []
             self.progress("dead letters found", len(found), None)
         return found
@@ -141,7 +141,7 @@ class DeadLetters(BulkOperation):
     async def _redrive_batch(
         self, parameters: Parameters, batch: Sequence[JobSummary], *, wait_for_locks: bool
     ) -> list[ChangedJob]:
-        database, parameters = self._database, {"ids": [job.id for job in batch], **parameters}
+        database, parameters = self._database, {"ids": sorted(job.id for job in batch), **parameters}
         async with guard_order(database) as guard, database.transaction(wait_for_locks=wait_for_locks) as transaction:
             rows = await redrive_jobs(transaction, parameters, None if parameters["force"] else guard)
         await notify_replicas(database, (row.destination for row in rows))
@@ -158,7 +158,7 @@ class DeadLetters(BulkOperation):
     async def _plan(self, pinned: Selection) -> list[Scan]:
         if pinned.discard_reason is None:
             return [await self._dead_scan(pinned)]
-        # Sorting by id keeps each entity's jobs in order.
+        # The default order is newest first.
         query = JobQuery(pinned, "discarded", sort="oldest", time_column="finished_at")
         return plan(query, await load_facts(self._database, query))
 

@@ -6,7 +6,7 @@
 --
 -- locks   none.
 -- index   job_pkey; attempt_pkey; delivery_pkey.
--- order   destination, id. Each lane's jobs are therefore in id order.
+-- order   destination, position. Each lane's jobs are therefore in delivery order.
 SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.holds_lane, j.redrive, j.attempts, j.finished_at,
        a.error, NULL AS behind,
        CASE WHEN j.status <> 'pending' OR j.attempts = 0 THEN NULL
@@ -29,4 +29,4 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.status, j.holds_lane, j.red
         LIMIT 1
        ) a ON true
  WHERE j.id = ANY (%(ids)s::bigint[])
- ORDER BY j.destination, j.id
+ ORDER BY j.destination, outbox.position_of(j)

@@ -6,7 +6,7 @@
 --
 -- locks   the jobs, SKIP LOCKED, because another replica may be running the same statement.
 -- index   job_due, for rows without a destination; job_pkey.
--- order   none. The caller repeats the statement until no such jobs remain, and only then routes them in id order.
+-- order   none. The caller repeats the statement until no such jobs remain, and only then routes them in order.
 WITH skipped AS (
     UPDATE outbox.job j
        SET status = 'unrouted'

@@ -6,14 +6,29 @@
 --
 -- locks   the jobs and timers, after registry_lock.sql.
 -- index   job_lane, job_due, job_running and job_dead, then job_pkey. outbox.timer is scanned.
--- order   each lane in id order, so that `target` never has a job without the earlier jobs of its entity.
+-- order   each lane by position, so that `target` never has a job without the earlier jobs of its entity.
 WITH retired AS MATERIALIZED (
     SELECT d.on_dead FROM outbox.destination d WHERE d.name = %(source)s AND d.retired_at IS NOT NULL
 ),
-found AS MATERIALIZED (
-    (SELECT j.id FROM outbox.job j
+-- No job after this one in job_lane can be among the first `batch_size` by position.
+boundary AS MATERIALIZED (
+    (SELECT j.entity_key, j.id FROM outbox.job j
+      WHERE j.destination = %(source)s AND j.holds_lane AND j.entity_key IS NOT NULL AND j.relay_sequence IS NULL
+      ORDER BY j.entity_key, j.id OFFSET %(batch_size)s LIMIT 1)
+     UNION ALL
+    (SELECT j.entity_key, j.id FROM outbox.job j
       WHERE j.destination = %(source)s AND j.holds_lane AND j.entity_key IS NOT NULL
-      ORDER BY j.entity_key, j.id LIMIT %(batch_size)s)
+      ORDER BY j.entity_key DESC, j.id DESC LIMIT 1)
+     LIMIT 1
+),
+in_lanes AS MATERIALIZED (
+    SELECT j.id, j.entity_key, outbox.position_of(j) AS position FROM outbox.job j
+     WHERE j.destination = %(source)s AND j.holds_lane AND j.entity_key IS NOT NULL
+       AND (j.entity_key, j.id) <= ((SELECT b.entity_key FROM boundary b), (SELECT b.id FROM boundary b))
+     ORDER BY j.entity_key, j.id
+),
+found AS MATERIALIZED (
+    (SELECT l.id FROM in_lanes l ORDER BY l.entity_key, l.position LIMIT %(batch_size)s)
      UNION ALL
     (SELECT j.id FROM outbox.job j
       WHERE j.destination = %(source)s AND j.status = 'pending' AND (j.holds_lane AND j.entity_key IS NOT NULL) IS FALSE

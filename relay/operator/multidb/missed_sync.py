@@ -102,7 +102,7 @@ async def _route_late_commits(database: Database) -> None:
 async def _route_later(database: Database) -> None:
     after: int | None = 0
     while after is not None:
-        [(after,)] = await database.fetch("route_later", {"after": after, "limit": ROUTE_BATCH_SIZE})
+        [(after,)] = await database.fetch("route_later", {"after": after, "batch_size": ROUTE_BATCH_SIZE})
 
 
 async def _open_transactions(database: Database) -> set[str]:

@@ -15,12 +15,14 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from tests.integration.cli.jobs import DEAD, DONE, RUNNING, Insert, job_statuses
 from tests.integration.cli.running import Relay
+from tests.support.moves import move_jobs
 from tests.support.queries import Connection, column, rows
 from tests.support.schema.rows import subscribe
 
 DELIVER = """
 UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()
- WHERE id = ANY (ARRAY(SELECT min(id) FROM outbox.job WHERE status = 'pending' GROUP BY destination, entity_key))
+ WHERE id = ANY (ARRAY(SELECT DISTINCT ON (destination, entity_key) id FROM outbox.job j WHERE status = 'pending'
+                        ORDER BY destination, entity_key, outbox.position_of(j)))
 RETURNING destination, entity_key, payload::text::int
 """
 
@@ -182,12 +184,23 @@ async def test_job_follows_the_copy_of_an_older_job_at_its_first_subscriber(
     assert await column(connection, "SELECT superseded_by FROM outbox.job WHERE id = %s", later) == [copy]
 
 
+async def add_two(connection: Connection, rng: random.Random, number: int) -> None:
+    """Adds the events `number` and `number + 1` to one entity. Usually, the newer event has the lower id."""
+    add = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s)"
+    entity_key, is_swapped = f"order-{rng.randrange(10)}", rng.random() < 0.7
+    for each in (number + 1, number) if is_swapped else (number, number + 1):
+        await connection.execute(add, (rng.choice("abc"), entity_key, str(each)))
+    if is_swapped:
+        newer = await column(connection, "SELECT id FROM outbox.job WHERE payload::text = %s", str(number + 1))
+        await move_jobs(connection, *newer)
+
+
 @pytest.mark.parametrize("seed", range(8))
 async def test_newest_job_arrives_last_whatever_is_routed_and_delivered(
-    connection: Connection, database: str, seed: int
+    connection: Connection, database: str, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
+    monkeypatch.setattr("relay.operator.bulk.route._BATCH_SIZE", 1 + seed % 3)
     rng, arrived = random.Random(seed), dict[tuple[str, str], list[int]]()
-    add = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES (%s, %s, %s)"
 
     async def deliver() -> bool:
         delivered = await rows(connection, DELIVER)
@@ -196,12 +209,12 @@ async def test_newest_job_arrives_last_whatever_is_routed_and_delivered(
         return bool(delivered)
 
     async with Database(database, name="test") as pool:
-        for number in range(60):
+        for number in range(0, 60, 2):
             if number == 30:
                 for name, topics in (("one", "ab"), ("two", "bc"), ("three", "ac")):
                     await subscribe(connection, name, *topics)
-            await connection.execute(add, (rng.choice("abc"), f"order-{rng.randrange(15)}", str(number)))
-            if number >= 30 and rng.random() < 0.3:
+            await add_two(connection, rng, number)
+            if number >= 30 and rng.random() < 0.5:
                 await route(pool, Routed(dry_run=False), actor="test", topic=rng.choice(["a", "b", "c", None]))
             if rng.random() < 0.3:
                 await deliver()

@@ -8,12 +8,12 @@ _LEASE = {"ids": ["{due}"], "claims": [1], "locked_by": ["gone"]}
 _LATE = {"name": "{down}", "since": "2020-01-01Z", "after": 2**62, "cap": 100, "limit": 100}
 _BOTH = ["billing", "search"]
 _UNLISTED = {"destination": "billing", "topic": "order.paid", "is_sender": True}
-_ARRIVAL = {"destinations": ["billing"], "entity_keys": ["one"], "ids": ["{due}"], "after_ids": ["{due}"]}
+_ARRIVAL = {"destinations": ["billing"], "entity_keys": ["one"], "ids": ["{due}"], "after_positions": ["{due}"]}
 
 _PARAMETERS = {
     "hold_arrivals": {**_ARRIVAL, "hold_s": 30.0},
     "lane_writers": {},
-    "check_arrivals": {**_ARRIVAL, "job_counts": [1], "run_ats": ["2020-01-01Z"]},
+    "check_arrivals": {**_ARRIVAL, "positions": ["{due}"], "job_counts": [1], "run_ats": ["2020-01-01Z"]},
     "copies_scan": {"destination": "billing", "after": 0, "batch_size": 100},
     "endpoint_chore_done": {"name": "{down}", "added": []},
     "endpoint_delivered_late": {**_LATE, "finished_from": "2020-01-01Z"},
@@ -68,6 +68,6 @@ _PARAMETERS = {
     "unpark": {**_UNLISTED, "batch_size": 100},
     "unlisted_topic_lock": _UNLISTED,
     "unlisted_topic_delete": _UNLISTED,
-    "route_later": {"after": 0, "limit": 100},
+    "route_later": {"after": 0, "batch_size": 100},
 }
 CASES = [Case("statement", name, story="rare", fields=fields) for name, fields in _PARAMETERS.items()]

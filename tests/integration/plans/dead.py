@@ -3,9 +3,10 @@
 from relay.database.statements import Parameters
 
 LANES = [f"order-{n}" for n in range(100)]
-ARRIVALS = {"destinations": ["billing"] * 100, "entity_keys": LANES, "ids": [1] * 100, "after_ids": [1] * 100}
+ARRIVALS = {"destinations": ["billing"] * 100, "entity_keys": LANES, "ids": [1] * 100, "after_positions": [1] * 100}
 CASES: dict[str, Parameters] = {
     "job_summaries": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
+    "moved_among": {"ids": [*range(1, 101)]},
     "count_behind": {"ids": [*range(1, 101)], "cap": 1000},
     "lock_lanes": {"destinations": ["billing"] * 100, "entity_keys": LANES},
     "discard": {
@@ -43,6 +44,7 @@ CASES: dict[str, Parameters] = {
     "check_arrivals": {
         **ARRIVALS,
         "ids": [*range(201, 301)],
+        "positions": [*range(201, 301)],
         "job_counts": [1] * 100,
         "run_ats": ["2020-01-01Z"] * 100,
     },

@@ -325,7 +325,7 @@ CASES = {
     "may_have_findings": given(*precheck_statement(ExpectedConfig({}, 0)), extra=100),
     "table_activity": given("table_activity", {"vacuumed_at": SCAN["after"]}),
     "sampled_jobs": given("sampled_jobs", {}, extra=200),
-    "route_later": given("route_later", {"after": 0, "limit": 10}),
+    "route_later": given("route_later", {"after": 0, "batch_size": 10}),
     "route_skipped": given("route_skipped", {"batch_size": 64}),
     "capture_omitted": given("capture_omitted", {"jobs": 64, "topics": ["orders.created"]}),
     "newest_keys": given("newest_keys", {"limit": 64, "destinations": ["shop"]}),

@@ -7,14 +7,15 @@ import psycopg
 import pytest
 from psycopg import IsolationLevel
 
-from tests.support.queries import Connection
+from tests.support.moves import move_jobs
+from tests.support.queries import Connection, column, value
 
 ENQUEUE = b"SELECT outbox.enqueue_ordered('t', %s, to_json(%s::text))"
 # Returns a destination's payloads for each entity, in delivery order.
 CONTENT = """
 SELECT jsonb_object_agg(e.entity_key, e.events)
-  FROM (SELECT entity_key, array_agg(payload::text ORDER BY id) AS events
-          FROM outbox.job
+  FROM (SELECT entity_key, array_agg(payload::text ORDER BY outbox.position_of(j)) AS events
+          FROM outbox.job j
          WHERE destination = %s
          GROUP BY entity_key) e
 """
@@ -33,6 +34,16 @@ async def begin(database: str) -> AsyncIterator[Begin]:
             return producer
 
         yield open_
+
+
+async def enqueue_swapped(connection: Connection, entity_key: str, *events: str) -> None:
+    """Inserts an entity's events so that their ids are in the opposite order. The first event does not move."""
+    inserted = []
+    for event in reversed(events):
+        before = await value(connection, "SELECT coalesce(max(id), 0) FROM outbox.job")
+        await connection.execute(ENQUEUE, [entity_key, event])
+        inserted.insert(0, await column(connection, "SELECT id FROM outbox.job WHERE id > %s ORDER BY id", before))
+    await move_jobs(connection, *(job_id for ids in inserted[1:] for job_id in ids))
 
 
 class SimulatedCrashError(Exception):

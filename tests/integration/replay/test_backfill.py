@@ -21,7 +21,7 @@ from relay.operator.jobs.single import Jobs as SingleJobs
 from relay.operator.progress import LastProgress
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Plan, Replays
-from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError, enqueue_swapped
 from tests.support.engine.jobs import Jobs, claim, dead, done
 from tests.support.engine.store import Store
 from tests.support.queries import Connection
@@ -62,6 +62,7 @@ async def backfilling(
 ) -> Backfilling:
     """A backfill from the registered destination `m` to a new destination whose name sorts before or after `m`."""
     monkeypatch.setattr("relay.operator.replay.backfill_steps._REPORT_WAIT_AFTER_S", -1)
+    monkeypatch.setattr("relay.operator.replay.backfill._BATCH_SIZE", 2)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('m', '{t}')")
     return Backfilling(await open_database("backfilling"), request.param)
 
@@ -72,8 +73,7 @@ async def test_backfill_copies_each_event_once_and_in_order_despite_concurrent_t
     async def insert(entity_key: str, event: str) -> None:
         await jobs.connection.execute(ENQUEUE, [entity_key, event])
 
-    for number in range(3):
-        await insert("e", f"past {number}")
+    await enqueue_swapped(jobs.connection, "e", "past 0", "past 1", "past 2")
     [first] = await claim(store, "m")
     await store.settle([done(first)])
     [second] = await claim(store, "m")

@@ -23,7 +23,7 @@ from relay.operator.jobs.selection import Selection
 from relay.operator.replay.backfill import Backfiller
 from relay.operator.replay.replays import Replays
 from relay.replay.backfills import Backfill, list_backfills
-from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError
+from tests.integration.replay.producers import CONTENT, ENQUEUE, Begin, SimulatedCrashError, enqueue_swapped
 from tests.support.engine.jobs import Jobs, claim, dead, done, retry
 from tests.support.engine.store import Store
 
@@ -42,9 +42,9 @@ class Merging:
         self.backfiller = Backfiller(database, actor="ada", report=self.said.put_nowait)
 
     async def insert(self, *events: str) -> None:
-        """Inserts events with names such as `e1`, where the first letter is the entity key."""
-        for event in events:
-            await self.jobs.connection.execute(ENQUEUE, [event[0], event])
+        """Inserts events with names such as `e1`, where the first letter is the entity key. Later events move."""
+        for entity_key in dict.fromkeys(event[0] for event in events):
+            await enqueue_swapped(self.jobs.connection, entity_key, *(each for each in events if each[0] == entity_key))
 
     async def sync(self) -> None:
         """Registers the new destination."""

@@ -2,5 +2,5 @@
 --
 -- locks   the backfill's row, which serializes concurrent runs.
 -- index   in outbox.copy_jobs: job_pkey for the source's jobs, job_due for jobs already routed to the destination.
--- order   id.
+-- order   position.
 SELECT c.scanned, c.copied FROM outbox.copy_jobs(%(destination)s, %(batch_size)s::integer) AS c

@@ -5,9 +5,13 @@
 -- the caller runs resume.sql.
 --
 -- locks   the backfill's row, after destination_lock.sql.
--- index   backfill_pkey; backfill_erasure_pkey.
+-- index   backfill_pkey; backfill_erasure_pkey; lane_start_pkey.
 WITH erasures AS (
     DELETE FROM outbox.backfill_erasure e WHERE e.destination = %(destination)s
+),
+-- A copy can precede the cached start of its lane.
+lane_starts AS (
+    DELETE FROM outbox.lane_start s WHERE s.destination = %(destination)s
 )
 UPDATE outbox.backfill b
    SET ended_at = now(), pause_why = CASE WHEN coalesce(b.pause_until > now(), true) THEN b.pause_why END

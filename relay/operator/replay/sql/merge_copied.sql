@@ -1,5 +1,5 @@
--- Records that a backfill merge has copied the jobs up to the id `up_to`. `lacking` is the number of jobs in this batch
--- that were not copied because the source had discarded them. A null `up_to` means that copying is complete, and starts
+-- Records that a backfill merge has copied the jobs up to the position `up_to`. `lacking` is the number of jobs in this
+-- batch that were not copied because the source had discarded them. A null `up_to` means that copying is complete, and starts
 -- the `move` phase.
 --
 -- locks   the backfill's row, after merge_lock.sql.

@@ -1,5 +1,5 @@
--- Locks a backfill merge if it is in `phase`. Returns the range that remains to be copied: the last id already copied,
--- and the last id below the reserved range.
+-- Locks a backfill merge if it is in `phase`. Returns the range that remains to be copied: the last position already
+-- copied, and the last id below the reserved range.
 --
 -- locks   the backfill's row, which serializes concurrent runs.
 -- index   backfill_pkey.

@@ -15,7 +15,7 @@ WITH merging AS MATERIALIZED (
        FOR UPDATE
 ),
 scanned AS MATERIALIZED (
-    SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.created_at,
+    SELECT j.id, outbox.position_of(j) AS position, j.destination, j.topic, j.entity_key, j.idempotency_key, j.created_at,
            j.attempts > 0 OR j.redrive OR j.status = 'done' AS sent,
            j.status = 'discarded' AND j.finished_at < %(routed_since)s::timestamptz AS left_over
       FROM outbox.job j
@@ -25,7 +25,7 @@ scanned AS MATERIALIZED (
 ),
 inserted AS (
     INSERT INTO outbox.backfill_job (job_id, destination, topic, entity_key, idempotency_key, created_at, sent)
-    SELECT s.id, s.destination, s.topic, s.entity_key, s.idempotency_key, s.created_at, s.sent
+    SELECT s.position, s.destination, s.topic, s.entity_key, s.idempotency_key, s.created_at, s.sent
       FROM scanned s
      WHERE s.destination = %(destination)s AND NOT s.left_over
         ON CONFLICT (job_id) DO NOTHING
