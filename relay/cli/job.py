@@ -74,9 +74,9 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
 
     The output starts with a summary and the receiver's latest response, followed by the delivery history.
 
-    You can look up a job by id or by idempotency key. A key can match multiple jobs, one per destination. Searching by
-    key scans every job, newest first, and prints matches as they are found. Press Ctrl-C to stop the search. With
-    --json, jobs are scanned and printed in id order.
+    You can look up a job by id, Relay-Sequence or idempotency key. A key can match multiple jobs, one per destination.
+    Searching by key scans every job, newest first, and prints matches as they are found. Press Ctrl-C to stop the
+    search. With --json, jobs are scanned and printed in id order.
 
     \b
     Example: relay job show 4711
@@ -119,7 +119,7 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     callback=not_blank,
     help="Filter payloads with a JSON path expression, such as `$.customer.id == 42`. Requires --since.",
 )
-@click.option("--sort", type=click.Choice(SORTS), help="Sort by job id instead of the default order.")
+@click.option("--sort", type=click.Choice(SORTS), help="Sort by job id (with --entity, by Relay-Sequence).")
 @click.option(
     "--limit", default=50, show_default=True, type=click.IntRange(1, 1_000), help="Maximum number of results."
 )
@@ -140,7 +140,7 @@ async def list_(context: click.Context, /, *, limit: int, cursor: Cursor | None,
     replicas claim them, blocked and waiting jobs by destination, entity and id, dead jobs by destination and id, and
     running and unrouted jobs oldest first. With both --destination and --entity, pending jobs are listed by id. With
     --tenant and no specific destination, pending, blocked, waiting and unrouted jobs are listed newest first if
-    endpoints are enabled.
+    endpoints are enabled. With --entity, Relay-Sequence replaces the id in these orders.
 
     Bulk commands have their own order, so their --limit can select other jobs than this list shows.
 
@@ -252,7 +252,7 @@ async def retry(context: click.Context, /, *, reset_attempts: bool, **options: A
     redrive`.
 
     --limit selects jobs by destination, priority and retry time, after any due jobs of failing endpoints. With
-    --entity, it selects by destination and id. With --tenant, it selects the oldest first (by id) if endpoints are
+    --entity, it selects by destination and Relay-Sequence. With --tenant, it selects the oldest first if endpoints are
     enabled. `relay job list` can have a different order, so pass IDs to retry the jobs that it shows.
 
     \b
@@ -289,8 +289,9 @@ async def cancel(
     blocked jobs. A running job cannot be cancelled because its request is already in flight.
 
     --limit selects jobs by destination, entity and id, and then jobs without an entity in the order that replicas claim
-    them. It selects the oldest first (by id) with --unrouted, or with --tenant if endpoints are enabled. `relay job
-    list` can have a different order, so pass an ID to cancel a job that it shows.
+    them. It selects the oldest first (by id) with --unrouted, or with --tenant if endpoints are enabled. With
+    --entity, Relay-Sequence replaces the id. `relay job list` can have a different order, so pass an ID to cancel a job
+    that it shows.
 
     A cancelled job has the status `discarded` until retention deletes it. Delivery continues with the next job for the
     same entity.

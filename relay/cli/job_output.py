@@ -103,6 +103,7 @@ def _job_fields(details: JobDetails, max_attempts: Mapping[str, int]) -> list[tu
         ("tenant", job.tenant),
         ("topic", job.topic),
         ("entity", job.entity_key),
+        ("Relay-Sequence", job.sequence if job.sequence != job.id else None),
         ("request", request and request_line(request)),
         ("idempotency key", job.idempotency_key),
         ("attempts left", attempts_left(job.attempts, limit) if is_waiting and limit else None),

@@ -27,7 +27,7 @@ MAX_QUIET_S = 4.0
 VICTIM = "replica-1"
 INTERRUPTED = 130
 
-ROWS = "SELECT id, destination, entity_key, idempotency_key, status FROM outbox.job"
+ROWS = "SELECT outbox.position_of(j), destination, entity_key, idempotency_key, status FROM outbox.job j"
 STATUSES = "SELECT status, count(*) FROM outbox.job GROUP BY status"
 RUNNING = "SELECT count(*) FROM outbox.job WHERE status = 'running' AND starts_with(locked_by, %s)"
 

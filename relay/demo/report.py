@@ -72,7 +72,7 @@ class ReceivedRequest:
 class JobRow:
     """One row of `outbox.job`."""
 
-    id: int
+    position: int
     destination: str | None
     entity: str
     key: str
@@ -240,10 +240,10 @@ def job_states(rows: Iterable[JobRow]) -> dict[Delivery, str]:
     for row in rows:
         if row.status == "dead":
             lane = (row.destination or "", row.entity)
-            first_dead[lane] = min(row.id, first_dead.get(lane, row.id))
+            first_dead[lane] = min(row.position, first_dead.get(lane, row.position))
     states = {}
     for row in rows:
-        behind_dead = first_dead.get((row.destination or "", row.entity), row.id) < row.id
+        behind_dead = first_dead.get((row.destination or "", row.entity), row.position) < row.position
         state = row.status if row.status in {"done", "dead"} else "unfinished"
         if behind_dead and row.status in {"pending", "blocked"}:
             state = "waiting_behind_dead"

@@ -81,6 +81,7 @@ class EarlierDelivery:
 class JobState:
     """A row of `outbox.job`, with everything that determines when the job is sent.
 
+    - `sequence`: the job's `Relay-Sequence`. It equals `id` unless the job has moved to the end of its lane.
     - `answer`, `duration_s`: the HTTP status and duration of the successful attempt, if the job was delivered.
     - `ahead`: the number of due jobs with the same destination and priority that will be claimed first.
     - `holder`: the job at the head of this job's lane, possibly this job itself, or None if the job is in no lane.
@@ -96,6 +97,7 @@ class JobState:
     """
 
     id: int
+    sequence: int
     destination: str | None
     topic: str
     entity_key: str | None

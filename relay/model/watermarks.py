@@ -64,6 +64,7 @@ class UnfinishedJob(NamedTuple):
     expired: bool
     due_for_s: float | None
     has_attempts: bool
+    position: int
 
 
 class UnfinishedListing(NamedTuple):

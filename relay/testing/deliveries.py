@@ -35,10 +35,12 @@ class Deliveries:
         positions = self._positions_by_topic[topic]
         return self._remaining.pop(positions.popleft()) if positions else None
 
-    def take_done(self, topic: str, done_ids: Container[int | None]) -> Received | None:
-        """Like `take`, but considers only requests whose job id is in `done_ids`."""
+    def take_done(self, topic: str, done_sequences: Container[int | None]) -> Received | None:
+        """Like `take`, but considers only requests whose Relay-Sequence is in `done_sequences`."""
         positions = self._positions_by_topic[topic]
-        position = next((candidate for candidate in positions if self._remaining[candidate].sequence in done_ids), None)
+        position = next(
+            (candidate for candidate in positions if self._remaining[candidate].sequence in done_sequences), None
+        )
         if position is None:
             return None
         positions.remove(position)

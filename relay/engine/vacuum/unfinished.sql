@@ -15,7 +15,7 @@ WITH known AS MATERIALIZED (
       FROM unnest(%(ids)s::bigint[]) AS i (id)
      CROSS JOIN LATERAL (
            SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at,
-                  o.attempts
+                  o.attempts, outbox.position_of(o) AS position
              FROM outbox.job o
             WHERE o.id = i.id AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.')) IS TRUE
             LIMIT 1
@@ -24,7 +24,7 @@ WITH known AS MATERIALIZED (
 ),
 newer AS MATERIALIZED (
     SELECT o.id, o.destination, o.entity_key, o.status, o.locked_until, o.run_at, o.scheduled_at, o.created_at,
-           o.attempts
+           o.attempts, outbox.position_of(o) AS position
       FROM outbox.job o
      WHERE o.id > %(after)s::bigint
        AND (o.holds_lane AND NOT starts_with(o.destination, 'ep.') AND o.destination <> ALL (%(left_out)s::text[])) IS TRUE
@@ -34,6 +34,6 @@ newer AS MATERIALIZED (
 SELECT j.id, j.destination, j.entity_key, j.status, coalesce(j.locked_until < now(), false) AS expired,
        CASE WHEN j.status = 'pending' AND j.run_at <= now()
             THEN extract(epoch FROM now() - coalesce(j.scheduled_at, j.created_at))::float8 END AS due_for_s,
-       j.attempts > 0 AS has_attempts
+       j.attempts > 0 AS has_attempts, j.position
   FROM (SELECT * FROM known UNION ALL SELECT * FROM newer) j
  ORDER BY j.id

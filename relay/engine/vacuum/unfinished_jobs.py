@@ -44,7 +44,7 @@ def count_by_destination(jobs: Iterable[UnfinishedJob], *, cap: int) -> dict[str
 
 
 def blocking_head_ids(jobs: Iterable[UnfinishedJob], *, limit: int) -> list[int]:
-    """Returns the first job id of each lane that has several jobs. Keeps the lowest `limit` ids per destination."""
+    """Returns the lowest job id of each lane that has several jobs. Keeps the lowest `limit` ids per destination."""
     heads = _by_destination(first for first, *others in _lanes(jobs).values() if others)
     return [job.id for destination_heads in heads.values() for job in destination_heads[:limit]]
 
@@ -54,7 +54,8 @@ def stranded_lanes(jobs: Iterable[UnfinishedJob]) -> list[tuple[str, str]]:
     return [
         lane
         for lane, lane_jobs in _lanes(jobs).items()
-        if lane_jobs[0].status == "blocked" and all(job.status != "running" for job in lane_jobs)
+        if min(lane_jobs, key=lambda job: job.position).status == "blocked"
+        and all(job.status != "running" for job in lane_jobs)
     ]
 
 
@@ -72,7 +73,7 @@ def _by_destination(jobs: Iterable[UnfinishedJob]) -> dict[str, list[UnfinishedJ
 
 
 def _lanes(jobs: Iterable[UnfinishedJob]) -> dict[tuple[str, str], list[UnfinishedJob]]:
-    """Groups the jobs by lane, in id order. The lanes are ordered by the id of their first job."""
+    """Groups the jobs by lane, in id order. The lanes are ordered by their lowest id."""
     groups = defaultdict(list)
     for job in sorted(jobs, key=lambda job: job.id):
         if job.entity_key is not None:

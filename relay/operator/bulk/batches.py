@@ -25,6 +25,7 @@ from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.plan import Scan
 from relay.operator.jobs.selection import Selection, pin_range
+from relay.operator.jobs.sequence import describe_missing_jobs
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
 
 _MAX_BATCH_SIZE = 100
@@ -190,7 +191,7 @@ class BulkOperation:
         async for jobs in self._pages(pinned):
             report_progress(label, report.changed + report.refused + report.left, total)
             report.matched += len(jobs)
-            _reject_missing(report, selection.ids, jobs)
+            await _reject_missing(self._database, report, selection.ids, jobs)
             eligible = rule(report, jobs if pinned.ids else self._skip_uncounted(report, jobs))
             for batch in (eligible[start : start + batch_size] for start in range(0, len(eligible), batch_size)):
                 if report.dry_run:
@@ -255,7 +256,7 @@ async def make_due(
     return [row.into(ChangedJob) for row in rows]
 
 
-def _reject_missing(report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:
+async def _reject_missing(database: Database, report: Report, ids: Sequence[int], jobs: Sequence[JobSummary]) -> None:
     missing = sorted(set(ids) - {job.id for job in jobs})
     report.refused += len(missing)
-    report.reasons += [f"there is no job {job_id}" for job_id in missing]
+    report.reasons += await describe_missing_jobs(database, missing)

@@ -19,11 +19,13 @@ from relay.operator.bulk.redrive_rules import filter_eligible
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.cursor import Position
+from relay.operator.jobs.search.delivery_order import in_delivery_order
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import IndexScan, Scan, dead_scan, plan
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection, resolve_range
+from relay.operator.jobs.sequence import describe_missing_jobs
 from relay.operator.jobs.single import JobDetails, Jobs
 from relay.text.times import TimeRange
 
@@ -74,8 +76,8 @@ class DeadLetters(BulkOperation):
         """
         selection, time_range = await resolve_range(self._database, selection)
         pinned = await self.pin(selection)
-        scan = replace(await self._dead_scan(pinned), after=after)
-        search, found = Search(self._database, [scan], Budget(batches.SCAN_SIZE, max_batches)), list[JobSummary]()
+        scans = await in_delivery_order(self._database, [replace(await self._dead_scan(pinned), after=after)])
+        search, found = Search(self._database, scans, Budget(batches.SCAN_SIZE, max_batches)), list[JobSummary]()
         while search.can_continue and len(found) < limit:
             found += await self._load_eligible(pinned, await search.next_batch(limit - len(found)))
         return DeadLetterPage(
@@ -90,7 +92,7 @@ class DeadLetters(BulkOperation):
             [job_id], attempt_limits=attempt_limits, content=True
         )
         if not found:
-            raise RelayError(f"there is no job {job_id}")
+            raise RelayError(*await describe_missing_jobs(self._database, [job_id]))
         [details] = found
         if details.job.status != "dead":
             raise RelayError(f"job {job_id} is {details.job.status}, not dead; see `relay job show {job_id}`")

@@ -13,11 +13,13 @@ from relay.errors import InvalidFieldError, NotFoundError
 from relay.model.delivery import MAX_ID
 from relay.model.job_state import EarlierDelivery
 from relay.operator.jobs.search.cursor import Cursor, Order, Position
+from relay.operator.jobs.search.delivery_order import in_delivery_order
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_list_facts
 from relay.operator.jobs.search.plan import Facts, IndexScan, plan, resume
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.sequence import find_moved_ids, missing_job_message
 from relay.operator.jobs.single import MAX_DELIVERIES, text_or_base64
 from relay.rules.backoff import retry_schedule_s
 
@@ -142,9 +144,9 @@ async def list_jobs(
     facts = await load_list_facts(scope.database, query, after)
     is_merge_scan = query.status == "dead" or (query.only_open_jobs and job_filter.entity_key is not None)
     budget = Budget(_MERGE_SIZE if is_merge_scan else BATCH_SIZE, max_batches=1, sort_size=_SORT_SIZE)
-    scans = plan(query, facts)
+    scans = await in_delivery_order(scope.database, plan(query, facts))
     search = Search(scope.database, resume(scans, after), budget)
-    jobs = await find_jobs(scope, await search.take(limit))
+    jobs = await find_jobs(scope, await search.take(limit), by_position=scans[0].by_position)
     if search.cursor is None:
         return EndpointJobPage(jobs, None)
     last = search.cursor.position
@@ -153,7 +155,7 @@ async def list_jobs(
         # API's cursor has no field for the scan, so encode this state as job id 0, where the main scan ends.
         return EndpointJobPage(jobs, _format_cursor(0, last.id))
     is_entity_history = cursor is None and job_filter.entity_key is not None and job_filter.status is None
-    open_jobs = await _open_jobs(scope, query, facts, last, limit) if is_entity_history else []
+    open_jobs = await _open_jobs(scope, query, facts, last, jobs, limit) if is_entity_history else []
     return EndpointJobPage(jobs, _format_cursor(last.id, facts.boundary_id), open_jobs)
 
 
@@ -162,9 +164,15 @@ async def find_job(scope: TenantScope, job_id: int) -> EndpointJob:
     return (await _fetch_row(scope, job_id)).into(EndpointJob)
 
 
-async def find_jobs(scope: TenantScope, ids: list[int]) -> list[EndpointJob]:
-    """Returns the jobs with these ids, newest first, omitting any that do not belong to the tenant."""
-    return [row.into(EndpointJob) for row in await _fetch_rows(scope, ids)]
+async def find_jobs(scope: TenantScope, ids: list[int], *, by_position: bool = False) -> list[EndpointJob]:
+    """Returns the jobs with these ids, newest first, omitting any that do not belong to the tenant.
+
+    With `by_position`, the newest job is the last in delivery order, instead of the one with the highest id.
+    """
+    rows = await _fetch_rows(scope, ids)
+    if by_position:
+        rows = sorted(rows, key=lambda row: row.position, reverse=True)
+    return [row.into(EndpointJob) for row in rows]
 
 
 async def show_job(scope: TenantScope, job_id: int, *, with_responses: bool = True) -> EndpointJobDetails:
@@ -212,17 +220,18 @@ async def _build_query(scope: TenantScope, job_filter: JobFilter) -> JobQuery:
 
 
 async def _open_jobs(
-    scope: TenantScope, query: JobQuery, facts: Facts, after: Position, limit: int
+    scope: TenantScope, query: JobQuery, facts: Facts, after: Position, listed: list[EndpointJob], limit: int
 ) -> list[EndpointJob]:
-    """Returns the entity's unfinished and dead jobs past the position `after`, newest first.
+    """Returns the entity's unfinished and dead jobs past the cursor `after` that are not `listed`, newest first.
 
     Only one batch of the tenant's dead letters is scanned, so some of the entity's dead letters may be missed.
     """
     ids = set[int]()
     for statement in ("scan_entity_lanes_by_id", "scan_endpoints_dead"):
         scan = IndexScan(query, Order.NEWEST, statement, facts.destinations, after=after)
-        ids.update(await Search(scope.database, [scan], Budget(_MERGE_SIZE, max_batches=1)).take(limit))
-    return await find_jobs(scope, sorted(ids, reverse=True)[:limit])
+        ids.update(await Search(scope.database, [scan], Budget(_MERGE_SIZE, max_batches=1)).take(len(listed) + limit))
+    unlisted = sorted(ids - {job.id for job in listed}, reverse=True)
+    return await find_jobs(scope, unlisted[:limit], by_position=True)
 
 
 def _format_cursor(job_id: int, boundary_id: int | None) -> str:
@@ -237,10 +246,13 @@ def _parse_cursor(text: str) -> Cursor:
 
 
 async def _fetch_row(scope: TenantScope, job_id: int) -> Row:
-    rows = await _fetch_rows(scope, [job_id] if 0 < job_id <= MAX_ID else [])
-    if not rows:
+    if not 0 < job_id <= MAX_ID:
         raise _no_such_job()
-    return rows[0]
+    if rows := await _fetch_rows(scope, [job_id]):
+        return rows[0]
+    if moved := await _fetch_rows(scope, [*(await find_moved_ids(scope.database, [job_id])).values()]):
+        raise NotFoundError(missing_job_message(job_id, moved[0].id))
+    raise _no_such_job()
 
 
 async def _fetch_rows(scope: TenantScope, ids: list[int]) -> list[Row]:

@@ -38,6 +38,6 @@ async def first_jobs_in_lane(scope: TenantScope, job: EndpointJob) -> list[Endpo
     """Returns the first unfinished jobs with the same endpoint and entity as `job`, in delivery order."""
     if job.entity_key is None:
         return []
-    lane = {"name": job.endpoint, "entity_key": job.entity_key, "limit": MAX_RESULTS}
+    lane = {"destination": job.endpoint, "entity_key": job.entity_key, "limit": MAX_RESULTS}
     [rows] = await scope.database.transact(("lane_first_jobs", lane))
-    return (await find_jobs(scope, [row.id for row in rows]))[::-1]
+    return (await find_jobs(scope, [row.id for row in rows], by_position=True))[::-1]

@@ -94,5 +94,6 @@ def _as_claimed_job(job: JobState, content: Content, database: str) -> Job:
         attempts=job.attempts,
         claims=job.claims,
         tenant=job.tenant,
+        relay_sequence=job.sequence,
         database_name=database,
     )

@@ -11,8 +11,8 @@
 -- index   job_pkey; job_running and job_lane for the holder; attempt_pkey, job_due, operation_job,
 --         parked_job_pkey.
 -- order   id.
-SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, j.priority,
-       j.attempts, j.claims, j.max_attempts, j.holds_lane, j.redrive,
+SELECT j.id, outbox.position_of(j) AS sequence, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status,
+       j.priority, j.attempts, j.claims, j.max_attempts, j.holds_lane, j.redrive,
        j.created_at, j.scheduled_at, j.run_at, j.finished_at,
        j.expires_at, j.discard_reason, j.superseded_by, j.tenant, j.revived IS TRUE AS revived,
        CASE j.status WHEN 'running' THEN split_part(j.locked_by, ' ', 1) END AS locked_by, j.locked_until,
@@ -40,12 +40,13 @@ SELECT j.id, j.destination, j.topic, j.entity_key, j.idempotency_key, j.status, 
                  FROM outbox.job r
                 WHERE r.status = 'running' AND r.destination = j.destination AND r.entity_key = j.entity_key
                 LIMIT 1),
-              (SELECT k.id
-                 FROM outbox.job k
-                WHERE k.holds_lane AND k.destination = j.destination
-                  AND k.entity_key BETWEEN j.entity_key AND j.entity_key
-                ORDER BY k.destination, k.entity_key, k.id
-                LIMIT 1)) AS id
+              (SELECT \ir holder_id.sql
+                 FROM (SELECT k.id, k.destination, k.entity_key, k.relay_sequence
+                         FROM outbox.job k
+                        WHERE k.holds_lane AND k.destination = j.destination
+                          AND k.entity_key BETWEEN j.entity_key AND j.entity_key
+                        ORDER BY k.destination, k.entity_key, k.id
+                        LIMIT 1) j)) AS id
        ) holder ON j.holds_lane AND j.entity_key IS NOT NULL
   LEFT JOIN LATERAL (
        SELECT k.id, k.status, k.attempts, k.max_attempts, k.run_at, k.locked_by, k.finished_at,

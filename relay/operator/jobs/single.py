@@ -20,6 +20,7 @@ from relay.multidb.sleep_status import fallback_condition, sleep_status
 from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
 from relay.operator.jobs.request import Content, JobRequest, preview_request
 from relay.operator.jobs.search.keys import find_ids_by_key
+from relay.operator.jobs.sequence import describe_missing_jobs, resolve_job_id
 from relay.operator.jobs.timeline import Moment, build_timeline
 from relay.operator.progress import ProgressCallback, no_progress
 from relay.operator.status.audit_log import Operation
@@ -94,19 +95,17 @@ class Jobs:
         in_id_order: bool = False,
         progress: ProgressCallback = no_progress,
     ) -> AsyncIterator[list[JobDetails]]:
-        """Yields the job with this id or, if there is none, batches of the jobs with this idempotency key.
+        """Yields the job with this id or Relay-Sequence, or else batches of the jobs with this idempotency key.
 
-        If `by_key` is true, the lookup by id is skipped. `budgets` maps each destination to its `max_attempts`. Raises
-        RelayError if no job matches.
+        If `by_key` is true, only the key is looked up. `attempt_limits` maps each destination to its `max_attempts`.
+        Raises RelayError if no job matches.
         """
         is_id = id_or_key.isascii() and id_or_key.isdecimal() and len(id_or_key) < 20 and int(id_or_key) <= MAX_ID
-        if (
-            is_id
-            and not by_key
-            and (found := await self.details([int(id_or_key)], attempt_limits=attempt_limits, content=content))
-        ):
-            yield found
-            return
+        if is_id and not by_key:
+            job_id = await resolve_job_id(self._database, int(id_or_key))
+            if found := await self.details([job_id], attempt_limits=attempt_limits, content=content):
+                yield found
+                return
         missing = True
         async for ids in find_ids_by_key(self._database, id_or_key, progress, in_id_order=in_id_order):
             for start in range(0, len(ids), _DETAILS_BATCH_SIZE):
@@ -180,7 +179,7 @@ class Jobs:
     async def _cancel(self, job_id: int, reason: str | None, *, dry_run: bool) -> Cancelled:
         [rows] = await self._database.transact(("job_lane_status", {"id": job_id}))
         if not rows:
-            raise RelayError(f"there is no job {job_id}")
+            raise RelayError(*await describe_missing_jobs(self._database, [job_id]))
         [(destination, entity_key, was)] = rows
         if destination in await backfilling_destinations(self._database):
             raise RelayError(

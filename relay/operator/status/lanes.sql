@@ -13,7 +13,7 @@
 -- with no jobs behind them are picked last, because their `followed` is null.
 --
 -- The skip scan has to read past dead tuples. To avoid that, a caller that has listed the lanes from a watermark
--- (relay/engine/vacuum/watermarks.py) passes each lane's first job in `first_ids`. The skip scan then runs only for the
+-- (relay/engine/vacuum/watermarks.py) passes each lane's lowest id in `first_ids`. The skip scan then runs only for the
 -- destinations in `left_out`, which the watermark does not cover.
 --
 -- locks   none.
@@ -21,10 +21,10 @@
 --         destination_pkey.
 -- order   the holder's age, oldest first.
 WITH RECURSIVE step AS (
-    SELECT 1 AS number, n.destination, n.entity_key, n.id
+    SELECT 1 AS number, n.destination, n.entity_key, n.id, n.relay_sequence
       FROM unnest(%(destinations)s::text[]) AS p (destination)
      CROSS JOIN LATERAL (
-           SELECT j.destination, j.entity_key, j.id
+           SELECT j.destination, j.entity_key, j.id, j.relay_sequence
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL AND j.destination = p.destination
             ORDER BY j.destination, j.entity_key, j.id
@@ -32,10 +32,10 @@ WITH RECURSIVE step AS (
            ) n
      WHERE %(first_ids)s::bigint[] IS NULL OR p.destination = ANY (%(left_out)s::text[])
      UNION ALL
-    SELECT s.number + 1, n.destination, n.entity_key, n.id
+    SELECT s.number + 1, n.destination, n.entity_key, n.id, n.relay_sequence
       FROM step s
      CROSS JOIN LATERAL (
-           SELECT j.destination, j.entity_key, j.id
+           SELECT j.destination, j.entity_key, j.id, j.relay_sequence
              FROM outbox.job j
             WHERE j.holds_lane AND j.entity_key IS NOT NULL
               AND j.destination = s.destination AND j.entity_key > s.entity_key
@@ -46,23 +46,23 @@ WITH RECURSIVE step AS (
 ),
 lane AS MATERIALIZED (
     -- If several sources found the same lane, keep the row with the lowest job id.
-    SELECT DISTINCT ON (f.destination, f.entity_key) f.destination, f.entity_key, f.id
-      FROM (SELECT s.destination, s.entity_key, s.id FROM step s
+    SELECT DISTINCT ON (f.destination, f.entity_key) f.destination, f.entity_key, f.id, f.relay_sequence
+      FROM (SELECT s.destination, s.entity_key, s.id, s.relay_sequence FROM step s
              UNION ALL
-            SELECT g.destination, g.entity_key, g.id
+            SELECT g.destination, g.entity_key, g.id, g.relay_sequence
               FROM unnest(%(first_ids)s::bigint[]) AS i (id)
              CROSS JOIN LATERAL (
-                   SELECT j.destination, j.entity_key, j.id
+                   SELECT j.destination, j.entity_key, j.id, j.relay_sequence
                      FROM outbox.job j
                     WHERE j.id = i.id AND j.holds_lane IS TRUE
                     LIMIT 1
                    ) g
              UNION ALL
-            SELECT l.destination, l.entity_key, h.id
+            SELECT l.destination, l.entity_key, h.id, h.relay_sequence
               FROM unnest(%(late_ids)s::bigint[]) AS i (id)
              CROSS JOIN LATERAL (SELECT j.destination, j.entity_key FROM outbox.job j WHERE j.id = i.id LIMIT 1) l
              CROSS JOIN LATERAL (
-                   SELECT j.id
+                   SELECT j.id, j.relay_sequence
                      FROM outbox.job j
                     WHERE j.holds_lane AND j.entity_key IS NOT NULL
                       AND (j.destination, j.entity_key, j.id) > (l.destination, l.entity_key, 0)
@@ -71,10 +71,10 @@ lane AS MATERIALIZED (
                     LIMIT 1
                    ) h
              UNION ALL
-            SELECT d.destination, d.entity_key, d.id
+            SELECT d.destination, d.entity_key, d.id, d.relay_sequence
               FROM unnest(%(destinations)s::text[]) AS p (destination)
              CROSS JOIN LATERAL (
-                   SELECT j.destination, j.entity_key, j.id
+                   SELECT j.destination, j.entity_key, j.id, j.relay_sequence
                      FROM outbox.job j
                     WHERE j.status = 'dead' AND j.holds_lane AND j.destination = p.destination
                     ORDER BY j.id
@@ -92,7 +92,8 @@ candidate AS MATERIALIZED (
                               FROM outbox.job r
                              WHERE r.status = 'running' AND r.destination = s.destination
                                AND r.entity_key = s.entity_key
-                             LIMIT 1), s.id) AS holder_id,
+                             LIMIT 1),
+                           (SELECT \ir holder_id.sql FROM (SELECT s.*) j)) AS holder_id,
                   (SELECT true
                      FROM outbox.job f
                     WHERE f.holds_lane AND f.entity_key IS NOT NULL

@@ -51,7 +51,7 @@ class EntityReader:
         self._filter = {"entity_key": key, "tenant": tenant}
 
     async def timelines(self, ids: Sequence[int]) -> list[JobTimeline]:
-        """Returns the timelines of the given jobs, ordered by id. Jobs of other entities are omitted."""
+        """Returns the timelines of the given jobs, in delivery order. Jobs of other entities are omitted."""
         timelines = [
             timeline for timeline in await load_timelines(self._database, ids) if timeline.job.entity_key == self._key
         ]

@@ -27,7 +27,7 @@ _MAX_SEARCHES = 20
 
 
 async def load_timelines(database: Database, ids: Sequence[int]) -> list[JobTimeline]:
-    """Returns the timelines of the given jobs, ordered by id. Jobs that do not exist are omitted."""
+    """Returns the timelines of the given jobs, in delivery order. Jobs that do not exist are omitted."""
     jobs = await load_records(database, ids)
     late = [job for job in jobs if (job.end - job.created_at).total_seconds() >= MIN_WAIT_S]
     earlier = await load_records(database, sorted(await _earlier_ids(database, late) - {*ids}))
@@ -59,7 +59,7 @@ async def load_numbered_requests(database: Database, ids: Sequence[int]) -> dict
 
 
 async def load_records(database: Database, ids: Sequence[int]) -> list[JobRecord]:
-    """Returns the given jobs with their requests and audit log entries, ordered by id. Missing jobs are omitted."""
+    """Returns the given jobs with their requests and audit log entries, in delivery order. Omits missing jobs."""
     if not ids:
         return []
     parameters = {"ids": sorted({*ids}), "limit": _MAX_ROWS}
@@ -82,7 +82,7 @@ async def _earlier_ids(database: Database, late: Sequence[JobRecord]) -> set[int
     [(indexed,)] = await database.fetch("entity_index", {})
     searches = [
         {
-            "id": job.id,
+            "position": job.position,
             "destination": job.destination,
             "entity_key": job.entity_key,
             "since": job.created_at,
@@ -116,7 +116,7 @@ def _pauses_from_rows(changes: Sequence[Row]) -> dict[str, list[Pause]]:
 
 def _build_timelines(jobs: Sequence[JobRecord], pauses: Mapping[str, Sequence[Pause]]) -> dict[int, JobTimeline]:
     timelines, lanes = dict[int, JobTimeline](), defaultdict[tuple[str, str] | None, list[Span]](list)
-    for job in sorted(jobs, key=lambda job: job.id):
+    for job in sorted(jobs, key=lambda job: job.position):
         if any(operation.verb == "erase" for operation in job.operations):
             timelines[job.id] = JobTimeline(job, DeliveryHistory())  # erasing a job also deletes its requests
             continue

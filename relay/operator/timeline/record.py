@@ -46,6 +46,7 @@ class JobRecord:
     """A row of timeline_jobs.sql, with the job's stored requests and operations in order."""
 
     id: int
+    position: int
     destination: str | None
     tenant: str | None
     topic: str

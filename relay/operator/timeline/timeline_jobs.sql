@@ -4,13 +4,13 @@
 --
 -- locks   none.
 -- index   job_pkey, one row for each id; destination_pkey; endpoint_pkey.
--- order   id.
+-- order   position.
 SELECT j.*, coalesce(d.on_dead, e.on_dead, 'block') = 'skip' AS skips_dead, statement_timestamp() AS now
   FROM unnest(%(ids)s::bigint[]) AS i (id)
  CROSS JOIN LATERAL (
        SELECT k.id, k.destination, k.tenant, k.topic, k.entity_key, k.status, k.holds_lane, k.attempts, k.claims,
               k.created_at, k.scheduled_at, k.run_at, k.finished_at, k.discard_reason, k.superseded_by,
-              k.revived IS TRUE AS revived,
+              k.revived IS TRUE AS revived, outbox.position_of(k) AS position,
               CASE WHEN k.status IN ('pending', 'blocked') AND k.attempts > 0 AND k.run_at <= k.planned_at
                    THEN k.planned_at END AS planned_at,
               CASE k.status WHEN 'done' THEN k.locked_by::integer END AS answer
@@ -19,4 +19,4 @@ SELECT j.*, coalesce(d.on_dead, e.on_dead, 'block') = 'skip' AS skips_dead, stat
         LIMIT 1) j
   LEFT JOIN outbox.destination d ON d.name = j.destination
   LEFT JOIN LATERAL (SELECT o.on_dead FROM outbox.endpoint o WHERE o.name = j.destination LIMIT 1) e ON true
- ORDER BY j.id
+ ORDER BY j.position

@@ -135,7 +135,7 @@ class Api(DatabaseHandlers):
 
     @get("/v1/jobs/{id}", "job")
     async def job(self, parameters: IdParams, caller: Caller) -> JobView:
-        """One job, in any status.
+        """One job in any status, by its id or its `Relay-Sequence`.
 
         `content` and the responses in `failures` are null for the viewer token if `web.viewer_payloads` is false.
         """

@@ -80,7 +80,7 @@ class JobListParams(_Filters, _Status):
     for their `run_at` (`scheduled`). Those that have `failed` wait for a retry, whether or not its time has come.
     `untried` jobs are due for their first attempt."""
     sort: Annotated[str, choices(SORTS)] = ""
-    """By id instead."""
+    """By id instead, or by `Relay-Sequence` with `entity`."""
     limit: _Limit = 50
     cursor: inputs.Cursor = ""
     entity_key: inputs.EntityKey = ""

@@ -1,4 +1,4 @@
-"""The dashboard's Find box: looks up text as a job id, idempotency key, tenant, entity key or endpoint name."""
+"""The dashboard's Find box: looks up a job id, Relay-Sequence, idempotency key, tenant, entity key or endpoint."""
 
 import contextlib
 from typing import NamedTuple
@@ -22,14 +22,15 @@ async def find_matches(service: AdminService, text: str) -> list[SearchMatch]:
 
     There can be several matches: a number is often both a job id and a tenant.
     """
+    number_kind, number_path = await _by_number(service, text)
     paths = {
-        "job id": await _by_id(service, text),
+        number_kind: number_path,
         "idempotency key": await _by_key(service, text),
         "tenant": await _by_filter(service, tenant=text),
         "entity key": await _by_entity(service, text),
         "endpoint": await _by_endpoint(service, text),
     }
-    if (paths["idempotency key"] or "").removesuffix("?partial=1") == paths["job id"]:
+    if (paths["idempotency key"] or "").removesuffix("?partial=1") == number_path:
         paths["idempotency key"] = None
     return [SearchMatch(kind, path) for kind, path in paths.items() if path]
 
@@ -40,9 +41,11 @@ async def history_search_path(service: AdminService, text: str) -> str | None:
     return None if page.complete else jobs_path(entity=text)
 
 
-async def _by_id(service: AdminService, text: str) -> str | None:
-    jobs = await service.find_by_id(text)
-    return f"/jobs/{jobs[0].id}" if jobs else None
+async def _by_number(service: AdminService, text: str) -> tuple[str, str | None]:
+    """Returns the kind of number that `text` is, and the path of its job."""
+    if not (jobs := await service.find_by_id(text)):
+        return "job id", None
+    return "job id" if jobs[0].id == int(text) else "Relay-Sequence", f"/jobs/{jobs[0].id}"
 
 
 async def _by_key(service: AdminService, key: str) -> str | None:

@@ -39,6 +39,7 @@ from relay.operator.jobs.search.keys import list_by_key
 from relay.operator.jobs.search.listing import JobCount, JobPage, ListedJob, add_open_jobs, count_jobs, list_jobs
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
+from relay.operator.jobs.sequence import resolve_job_id
 from relay.operator.jobs.single import Cancelled, JobDetails, Jobs, add_request_preview, strip_responses
 from relay.operator.jobs.tail import EndedAttempt, recent_attempts
 from relay.operator.progress import ProgressCallback, no_progress
@@ -351,9 +352,10 @@ class AdminService:
         return self._max_attempts_by_destination().get(PREFIX if is_endpoint(destination) else destination)
 
     async def find_by_id(self, text: str) -> list[ListedJob]:
-        """Returns a list containing the job whose id is `text`, or an empty list if there is no such job."""
+        """Returns a list containing the job whose id or Relay-Sequence is `text`, or an empty list if there is none."""
         if not (ids := _parse_id(text)):
             return []
+        ids = [await resolve_job_id(self._database, number) for number in ids]
         return (await list_jobs(self._database, JobQuery().with_ids(ids), limit=1)).jobs
 
     async def summaries(self, ids: Sequence[int]) -> list[JobSummary]:
@@ -361,8 +363,9 @@ class AdminService:
         # A selection without ids would match every dead letter.
         return await self._dead_letters().find(Selection(ids=tuple(ids))) if ids else []
 
-    async def job(self, job_id: int, role: Role | None) -> JobView:
-        """Returns one job. Raises HTTPException 404 if it does not exist."""
+    async def job(self, number: int, role: Role | None) -> JobView:
+        """Returns the job with this id or Relay-Sequence. Raises HTTPException 404 if it does not exist."""
+        job_id = await resolve_job_id(self._database, number)
         summaries = await self.summaries([job_id])
         if not summaries:
             raise HTTPException(404, f"there is no job {job_id}; retention deletes finished jobs")

@@ -127,7 +127,7 @@ def layout_timeline(timelines: Sequence[JobTimeline], timers: Sequence[WaitingTi
     axis = Axis([*times, now] if is_open else times, now)
     # Destinations with failures come first, then those with the longest total wait, since readers look for problems.
     rows = sorted(
-        (_row(timeline, axis) for timeline in timelines), key=lambda row: (_destination(row), row.timeline.job.id)
+        (_row(timeline, axis) for timeline in timelines), key=lambda row: (_destination(row), row.timeline.job.position)
     )
     groups = sorted((list(group) for _, group in groupby(rows, _destination)), key=_severity, reverse=True)
     reasons = {wait.reason for timeline in timelines for wait in timeline.story.waits}

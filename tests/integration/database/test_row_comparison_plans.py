@@ -24,7 +24,7 @@ INSERT INTO outbox.job (destination, topic, entity_key, payload)
 SELECT 'billing', 'order.paid', to_char(n, 'FM000000'), '1' FROM generate_series(1, %s) AS n
 """
 _FIRST_JOB = {
-    "id": 1,
+    "position": 1,
     "ids": [1],
     "destination": "billing",
     "entity_key": "000001",

@@ -29,6 +29,7 @@ def cost(planner, name, mode, statistics):
     parameters = {
         "ids": [1, job_id],
         "id": job_id,
+        "position": job_id,
         "destination": "hot",
         "entity_key": "hot",
         "tenant": None,

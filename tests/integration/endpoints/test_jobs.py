@@ -14,6 +14,7 @@ from relay.operator.endpoints import changes, history, resending
 from relay.operator.endpoints.history import JobFilter
 from tests.integration.paging import TRANSACTION_AGES_H, SmallPages
 from tests.support.endpoints.rows import BLOCKING, DEAD, DONE, create_endpoint, job, record_failure, with_policy
+from tests.support.moves import move_jobs
 from tests.support.queries import Connection, rows
 
 HOUR = timedelta(hours=1)
@@ -40,6 +41,18 @@ async def test_tenant_sees_only_jobs_routed_to_its_own_endpoints(
     for hidden in (unwanted, foreign, internal):
         with pytest.raises(NotFoundError):
             await history.show_job(acme, hidden)
+
+
+async def test_only_its_own_tenant_is_told_the_id_of_the_job_with_a_sequence(
+    acme: TenantScope, globex: TenantScope, connection: Connection
+) -> None:
+    await create_endpoint(acme)
+    moved = await job(connection, "acme", entity_key="a")
+    [sequence] = await move_jobs(connection, moved)
+    with pytest.raises(NotFoundError, match=f"the Relay-Sequence of job {moved};"):
+        await history.show_job(acme, sequence)
+    with pytest.raises(NotFoundError, match="the tenant has no such job"):
+        await history.show_job(globex, sequence)
 
 
 async def test_each_job_filter_selects_only_matching_jobs(acme: TenantScope, connection: Connection) -> None:

@@ -2,6 +2,7 @@
 
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
+from relay.operator.jobs.search.query import JobQuery
 from tests.integration.growth.cases import Case
 
 _LEASE = {"ids": ["{due}"], "claims": [1], "locked_by": ["gone"]}
@@ -32,6 +33,7 @@ _PARAMETERS = {
         "incidents": "null",
         "events": "[]",
     },
+    "job_positions": {**JobQuery().parameters, "ids": ["{due}"], "selection": None},
     "membership_read": {},
     "move_retired_jobs": {"source": "billing", "target": "old", "actor": "test", "batch_size": 100},
     "newest_due_jobs": {"destinations": _BOTH, "retries": [True, True], "within_s": [86_400.0, 86_400.0]},

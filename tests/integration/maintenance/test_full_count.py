@@ -11,7 +11,8 @@ from relay.maintenance import counting
 from relay.maintenance.counting import SharedCount
 from relay.operator.status import full_count
 from relay.operator.status.full_count import count_with_timeout
-from tests.support.queries import rows
+from tests.support.moves import move_jobs
+from tests.support.queries import column, rows
 from tests.support.waiting import eventually
 
 _ADD = """
@@ -41,7 +42,7 @@ async def add(connection, jobs):
     """
     async with connection.transaction():
         await connection.execute("SET LOCAL session_replication_role = replica")
-        await connection.execute(_ADD, [list(column) for column in zip(*jobs, strict=True)])
+        await connection.execute(_ADD, [list(values) for values in zip(*jobs, strict=True)])
 
 
 def random_jobs(rng, *, at_rest=False):
@@ -73,6 +74,14 @@ def comparable(count):
     return count.complete, count.stranded, {name: rounded(asdict(each)) for name, each in counts.items()}
 
 
+def without_ids(compared):
+    *totals, counts = compared
+    return totals, {
+        name: {key: value for key, value in each.items() if not key.endswith(("_id", "_ids"))}
+        for name, each in counts.items()
+    }
+
+
 async def refreshed(pool, for_s=60.0):
     shared = SharedCount(pool)
     await shared.refresh(every_s=0.0, for_s=for_s)
@@ -82,12 +91,22 @@ async def refreshed(pool, for_s=60.0):
 @pytest.mark.parametrize(("seed", "step"), [(1, 1), (2, 2), (3, 7), (4, 20)])
 async def test_batched_count_equals_a_single_batch_count_for_any_batch_size(pool, connection, monkeypatch, seed, step):
     monkeypatch.setattr(full_count, "BUSY_THRESHOLD", 3)
-    await add(connection, random_jobs(random.Random(seed)))
+    rng = random.Random(seed)
+    jobs = random_jobs(rng)
+    await add(connection, jobs)
+    in_order = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
+    # Recreate the same lanes with shuffled ids, by moving each lane's jobs into their original order.
+    await connection.execute("DELETE FROM outbox.job")
+    shuffled = rng.sample(jobs, len(jobs))
+    await add(connection, shuffled)
+    ids = dict(zip(shuffled, await column(connection, "SELECT id FROM outbox.job ORDER BY id"), strict=True))
+    await move_jobs(connection, *(ids[job] for job in jobs if None not in job[:2]))
     whole = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
     monkeypatch.setattr(full_count, "BATCH_SIZE", step)
     stepped = await count_with_timeout(pool, None, max_jobs=1_000, timeout_s=60.0)
     assert whole.jobs == 150
     assert comparable(stepped) == comparable(whole)
+    assert without_ids(comparable(whole)) == without_ids(comparable(in_order))
 
 
 @pytest.mark.parametrize("entity_key", [None, "one"])

@@ -8,6 +8,7 @@ CASES: dict[str, Parameters] = {
     "job_summaries": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
     "moved_among": {"ids": [*range(1, 101)]},
     "count_behind": {"ids": [*range(1, 101)], "cap": 1000},
+    "job_at_position": {"positions": [*range(1, 101)]},
     "lock_lanes": {"destinations": ["billing"] * 100, "entity_keys": LANES},
     "discard": {
         "ids": [*range(1, 101)],

@@ -23,6 +23,7 @@ _SCANS = {
     "ids": ("job_pkey", scan("scan_ids", ids=IDS)),
     "ids in claim order": ("job_pkey", scan("scan_ids_in_claim_order", ids=IDS)),
     "listed": ("job_pkey", scan("listed_jobs", ids=IDS)),
+    "positions": ("job_pkey", scan("job_positions", ids=IDS)),
     "due": ("job_due", scan("scan_due")),
     "retries": ("job_due", scan("scan_retries", destination="billing")),
     "lanes": ("job_lane", scan("scan_all_lanes")),

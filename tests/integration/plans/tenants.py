@@ -31,7 +31,7 @@ CASES: dict[str, Parameters] = {
     "missed_by": IDS,
     "tenant_scan": {**SCAN, "after": 5_000, "erased_at": None},
     "endpoint_holders": {**SCAN, "name": NAME},
-    "lane_first_jobs": {"name": NAME, "entity_key": "order-7", "limit": 10},
+    "lane_first_jobs": {"destination": NAME, "entity_key": "order-7", "limit": 10},
     "endpoint_dead_scan": {**SCAN, "name": NAME, "after": 0, "since": "-infinity"},
     "endpoint_filtered_scan": {**SCAN, "name": NAME, "after": 0, "since": "-infinity", "topics": ["order.paid"]},
     "endpoint_waiting_ids": {"name": NAME, "cap": 10},

@@ -7,18 +7,23 @@ import json
 import random
 import re
 from datetime import UTC, datetime, timedelta
+from itertools import batched
 from typing import NamedTuple
 
 import pytest
 
 from relay.database.connection.pool import Database
 from relay.database.schema.migrate import migrate
+from relay.operator.endpoints import history
+from relay.operator.jobs.search import listing
 from tests.integration.cli.jobs import DROP_DEAD_ENTITY_INDEX, DROP_ENTITY_INDEX
 from tests.support.databases import connected
 from tests.support.endpoints.policy import POLICY
 from tests.support.environment import OPTIONS, new_sandbox
+from tests.support.moves import move_jobs
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
+from tests.support.queries import column
 from tests.support.web.dashboard import TOKENS, site
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("postgresql-15")]  # the embedded server has no ICU
@@ -42,14 +47,22 @@ CONFIGURED = ["aarhus", "epay", "shop"]
 ENTITIES = ["aa-1", "B-2", "b.1"]
 STATUSES = ["pending", "pending", "pending", "blocked", "running", "done", "dead", "dead", "discarded", "unrouted"]
 JOBS, BATCH_SIZE = 240, 40
+#: Some jobs of an entity move after each group of this size, which ends at the times in `until`.
+MOVE_EVERY = 10
 START = datetime(2020, 1, 1, tzinfo=UTC)
+_MOVABLE = "SELECT id FROM outbox.job WHERE entity_key IS NOT NULL AND created_at > %s ORDER BY id"
+
+BATCH_SIZES = [
+    *((listing, name) for name in ("BATCH_SIZE", "SMALL_BATCH_SIZE", "PAYLOAD_BATCH_SIZE")),
+    *((history, name) for name in ("BATCH_SIZE", "_MERGE_SIZE")),
+]
 
 #: For each API parameter: the probability that a query uses it, and its values.
 PARAMETERS = {
     "status": (0.7, [*STATUSES, "waiting", "waiting"]),
     "destination": (0.3, [*CONFIGURED, *ENDPOINTS, "ep.*", "ep.*"]),
     "tenant": (0.3, ["acme", "globex"]),
-    "entity": (0.4, ENTITIES),
+    "entity": (0.6, ENTITIES),
     "topic": (0.15, ["order.paid", "order.*"]),
     "since": (0.2, [(START + timedelta(hours=hours)).isoformat() for hours in (20, 90)]),
     "until": (0.2, [(START + timedelta(hours=hours)).isoformat() for hours in (130, 200)]),
@@ -103,8 +116,10 @@ def documented_order(query, setup):
 
 
 async def select(connection, query, order):
+    if "entity" in query and "run_at" not in order.removeprefix(ORDERS["waiting"]):  # claims break ties by id
+        order = re.sub(r"\bid\b", "outbox.position_of(j)", order)
     where = " AND ".join(["true", *(f"({CONDITIONS[name]})" for name in query)])
-    found = await connection.execute(f"SELECT id FROM outbox.job WHERE {where} ORDER BY {order}", query)  # noqa: S608
+    found = await connection.execute(f"SELECT id FROM outbox.job j WHERE {where} ORDER BY {order}", query)  # noqa: S608
     return [job_id async for (job_id,) in found]
 
 
@@ -177,7 +192,12 @@ async def database(server, setup, pytestconfig):
         names, values = ", ".join(jobs[0]), ", ".join(f"%({name})s" for name in jobs[0])
         # A second running job in the same lane would violate a unique index, so skip it.
         insert = f"INSERT INTO outbox.job ({names}) VALUES ({values}) ON CONFLICT DO NOTHING"  # noqa: S608
-        await connection.cursor().executemany(insert, jobs)
+        for group in (jobs[:1], *batched(jobs[1:], MOVE_EVERY, strict=False)):
+            await connection.cursor().executemany(insert, group)
+            ids = await column(connection, _MOVABLE, group[-1]["created_at"] - timedelta(hours=MOVE_EVERY))
+            async with connection.transaction():
+                await connection.execute("SET LOCAL session_replication_role = origin")
+                await move_jobs(connection, *rng.sample(ids, len(ids) * 2 // 3))
         await connection.execute(
             "INSERT INTO outbox.attempt (job_id, claim, attempt, replica, error_class, detail, duration_s)"
             " SELECT id, 1, 1, 'r', 'status', 'http ' || 502 + id % 2, 0 FROM outbox.job WHERE attempts > 0"
@@ -204,9 +224,11 @@ async def list_all(database, rng, monkeypatch):
     async def list_all(path, query):
         nonlocal batch_size
         ids, position = [], {}
-        for _ in range(JOBS):
+        for _ in range(2 * JOBS):
             # A lookup by key treats its first batch as the recent jobs, so that size must not change between pages.
-            batch_size = BATCH_SIZE if "idempotency_key" in query else rng.choice([5, BATCH_SIZE, 1_000])
+            batch_size = BATCH_SIZE if "idempotency_key" in query else rng.choice([2, 5, BATCH_SIZE, 1_000])
+            for module, name in BATCH_SIZES:
+                monkeypatch.setattr(module, name, batch_size)
             parameters = {**query, **position, "limit": rng.choice([1, 3, 10, 100])}
             page = (await client.get(f"/admin/api/v1/{path}", params=parameters)).raise_for_status().json()
             assert len(page["jobs"]) <= parameters["limit"]

@@ -15,6 +15,7 @@ import psycopg
 import pytest
 
 INSERT = "INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', '{}')"
+MOVE = "UPDATE outbox.job SET relay_sequence = nextval('outbox.job_id_seq') WHERE id = %s"
 
 
 @pytest.fixture(scope="session")
@@ -38,8 +39,9 @@ def test_delivered(outbox, outbox_dsn, forwards, attempt):
         if forwards:
             outbox.forward_to(f"http://127.0.0.1:{server.server_port}/")
         with psycopg.connect(outbox_dsn) as connection:
+            [moved] = connection.execute(INSERT + " RETURNING id").fetchone()
             connection.execute(INSERT)
-            connection.execute(INSERT)
+            connection.execute(MOVE, [moved])
         assert [outbox.delivered("order.paid").attempt for _ in range(2)] == [attempt] * 2
         outbox.nothing_waits()
         server.shutdown()

@@ -20,7 +20,8 @@ HOLDER = Holder(
 FAILURE = FailedAttempt(3, 3, AT, "r1", "status", 503, 0.1, "503 Service Unavailable", None, "", None)
 EXPIRED = FailedAttempt(1, 1, AT, "r1", "lease_expired", None, 60.0, "the lease expired", None, "", None)
 PLAIN = JobState(
-    id=42, destination="billing", topic="order.paid", entity_key=None, idempotency_key="k", status="pending",
+    id=42, sequence=42, destination="billing", topic="order.paid", entity_key=None, idempotency_key="k",
+    status="pending",
     priority=1, attempts=0, claims=0, max_attempts=None, holds_lane=True, redrive=False, created_at=AT,
     scheduled_at=None, run_at=AT, finished_at=None, locked_by=None, answer=None, duration_s=None, locked_until=None,
     content_type="application/json", traceparent=None, body_bytes=2, due_in_s=-3.0, lease_left_s=None,

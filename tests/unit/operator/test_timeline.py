@@ -23,7 +23,7 @@ def failed(*attempts, error="500"):
 
 
 DONE = JobRecord(
-    id=2, destination="billing", tenant=None, topic="order.paid", entity_key="order-42", status="done",
+    id=2, position=2, destination="billing", tenant=None, topic="order.paid", entity_key="order-42", status="done",
     holds_lane=False,
     attempts=1, claims=1, created_at=at(0), scheduled_at=None, run_at=at(100), finished_at=at(101), discard_reason=None,
     superseded_by=None, revived=False, planned_at=None, answer=204, skips_dead=False, now=at(1_000),

@@ -12,7 +12,7 @@ SELECT j.id, j.destination AS endpoint, j.topic, j.entity_key, j.idempotency_key
        CASE j.status WHEN 'done' THEN j.locked_by::integer END AS answer,
        CASE WHEN j.status = 'done' AND j.locked_by IS NOT NULL
             THEN extract(epoch FROM j.finished_at - j.run_at)::float8 END AS duration_s,
-       coalesce(j.content_type, 'application/json') AS content_type, a.error,
+       coalesce(j.content_type, 'application/json') AS content_type, a.error, outbox.position_of(j) AS position,
        j.holds_lane AND j.entity_key IS NOT NULL
        AND (j.status = 'dead' OR (j.status = 'pending' AND a.error IS NOT NULL)) AS blocks,
        CASE WHEN j.status = 'done' AND j.redrive

@@ -15,6 +15,8 @@ Read the modules in this order:
 | executor | runs the scans with keyset pagination; `payloads` filters by payload |
 | listing  | pages and counts of jobs; `keys` searches by idempotency key         |
 
+`delivery_order` reorders the scans of one entity if some of its jobs have moved.
+
 Each `sql/scan_*.sql` statement reads one batch from one index. They all include the same columns, filter and result
 from `sql/shared`. To add a filter, see "Add a job filter" in docs/development.md.
 """

@@ -27,6 +27,7 @@ class Order(StrEnum):
 class Position(NamedTuple):
     """The sort key of the last row scanned. Each Order uses some of the fields. The defaults precede every job."""
 
+    #: A job id, or a job's position in a scan with `by_position`.
     id: int = 0
     destination: str = ""
     entity_key: str = ""
@@ -39,6 +40,14 @@ class Position(NamedTuple):
     def parameters(self) -> dict[str, object]:
         """The statement parameters `after_id`, `after_destination` and so on."""
         return {f"after_{name}": value for name, value in self._asdict().items()}
+
+
+class Batch(NamedTuple):
+    """The ids of the matches in one batch of a scan."""
+
+    ids: list[int]
+    #: Where the scan continues, or None if it has ended.
+    after: Position | None
 
 
 class Cursor(NamedTuple):

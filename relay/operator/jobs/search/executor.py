@@ -3,12 +3,12 @@
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.delivery import MAX_ID
-from relay.operator.jobs.search.cursor import Cursor, Order, Position
+from relay.operator.jobs.search.cursor import Batch, Cursor, Order, Position
+from relay.operator.jobs.search.delivery_order import sort_by_position
 from relay.operator.jobs.search.payloads import matching_payloads
 from relay.operator.jobs.search.plan import IndexScan, Scan, SortScan
 from relay.operator.jobs.search.query import DueFilter
@@ -28,12 +28,6 @@ class Budget:
     max_payloads: int | None = None
     #: The batch size for reading the unsorted inputs of a SortScan, which must be read in full.
     sort_size: int = field(default_factory=lambda: BATCH_SIZE)
-
-
-class _Batch(NamedTuple):
-    ids: list[int]
-    #: Where the scan continues, or None if it has ended.
-    after: Position | None
 
 
 class Search:
@@ -110,7 +104,7 @@ class Search:
         else:
             self._progress("jobs examined", self._batches * self._budget.batch_size, self._expected_rows)
 
-    async def _read_and_filter_payloads(self, scan: Scan, limit: int) -> _Batch:
+    async def _read_and_filter_payloads(self, scan: Scan, limit: int) -> Batch:
         """Reads one batch, then applies the payload filter.
 
         The filter is a separate statement, because a payload that PostgreSQL cannot parse would fail the whole scan.
@@ -127,12 +121,16 @@ class Search:
                 self.payloads_examined += len(batch.ids)
                 self.unsearched += len(unsearched_ids)
                 self.unsearched_ids = (self.unsearched_ids + unsearched_ids)[:MAX_UNSEARCHED_IDS]
-                return _Batch(ids, batch.after)
+                return Batch(ids, batch.after)
             # There are more matches than `limit`. Rescan up to the first extra match, to get the cursor position at
             # which the page ends.
             candidates = batch.ids.index(ids[limit])
 
-    async def _read(self, scan: Scan, limit: int) -> _Batch:
+    async def _read(self, scan: Scan, limit: int) -> Batch:
+        if scan.by_position:
+            batch_size = self._budget.batch_size
+            by_id = await self._read(replace(scan, by_position=False), batch_size)
+            return await sort_by_position(self._database, scan, by_id, batch_size=batch_size, limit=limit)
         if isinstance(scan, IndexScan):
             return await self._read_index(scan, scan.start, limit)
         may_sort_all = scan.may_sort_all and self._budget.max_batches is None
@@ -145,15 +143,15 @@ class Search:
                 self._has_fallen_back = True
         return await self._read_index(scan.fallback, scan.start, limit)
 
-    async def _read_index(self, scan: IndexScan, after: Position, limit: int) -> _Batch:
+    async def _read_index(self, scan: IndexScan, after: Position, limit: int) -> Batch:
         [row] = await self._database.fetch(scan.statement, scan_parameters(scan, after, self._budget.batch_size, limit))
         if not row.has_more:
-            return _Batch(row.ids, None)
+            return Batch(row.ids, None)
         if row.id is None:  # the limit is 0, and the batch contains a match
-            return _Batch([], after)
-        return _Batch(row.ids, _skip_ahead(row, scan.query.due) if scan.order is Order.CLAIM else row.into(Position))
+            return Batch([], after)
+        return Batch(row.ids, _skip_ahead(row, scan.query.due) if scan.order is Order.CLAIM else row.into(Position))
 
-    async def _sort(self, scan: SortScan, limit: int, max_batches: int | None) -> _Batch:
+    async def _sort(self, scan: SortScan, limit: int, max_batches: int | None) -> Batch:
         if scan.order is not Order.CLAIM:
             return await self._sort_by_id(scan, limit, max_batches)
         # Destinations sort by the database's collation, so PostgreSQL has to do this sort.
@@ -166,7 +164,7 @@ class Search:
         by_ids = IndexScan(scan.query.with_ids(ids), Order.CLAIM, "scan_ids_in_claim_order")
         return await self._read_index(by_ids, scan.start, limit)
 
-    async def _sort_by_id(self, scan: SortScan, limit: int, max_batches: int | None) -> _Batch:
+    async def _sort_by_id(self, scan: SortScan, limit: int, max_batches: int | None) -> Batch:
         direction = -1 if scan.order is Order.NEWEST else 1
 
         def rank(job_id: int) -> int:
@@ -189,9 +187,9 @@ class Search:
         if len(ids) > limit:
             stops.append(ids[limit - 1] if limit else scan.start.id)
         if not stops:
-            return _Batch(ids, None)
+            return Batch(ids, None)
         stop = min(stops, key=rank)
-        return _Batch([job_id for job_id in ids if rank(job_id) <= rank(stop)], Position(stop))
+        return Batch([job_id for job_id in ids if rank(job_id) <= rank(stop)], Position(stop))
 
     async def _read_all(self, scan: IndexScan, max_batches: int | None) -> AsyncIterator[list[int]]:
         """Yields all matches of `scan`, for sorting. Raises _TooLargeToSortError if `max_batches` is not enough."""

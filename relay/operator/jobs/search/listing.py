@@ -10,6 +10,7 @@ from relay.model.delivery import JobStatus
 from relay.model.discard import DiscardReason
 from relay.model.endpoints import EndpointLabel
 from relay.operator.jobs.search.cursor import Cursor, Order
+from relay.operator.jobs.search.delivery_order import in_delivery_order
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts, load_list_facts
 from relay.operator.jobs.search.plan import (
@@ -48,11 +49,12 @@ _MAX_NAMED_IDS = 10
 class ListedJob:
     """A job in a list.
 
-    `error` is the error of the last failed attempt, and `discard_reason` is the rule that discarded the job. `endpoint`
-    is None unless the destination is an endpoint that still exists.
+    `sequence` is the job's `Relay-Sequence`. `error` is the error of the last failed attempt, and `discard_reason` is
+    the rule that discarded the job. `endpoint` is None unless the destination is an endpoint that still exists.
     """
 
     id: int
+    sequence: int
     destination: str | None
     topic: str
     entity_key: str | None
@@ -119,7 +121,7 @@ async def list_jobs(
     limit: int,
     cursor: Cursor | None = None,
     max_batches: int | None = 1,
-    planner: Callable[[JobQuery, Facts], list[Scan]] = plan,
+    planner: Callable[[JobQuery, Facts], list[Scan]] | None = None,
     progress: ProgressCallback = no_progress,
     on_partial_page: Callable[[JobPage], None] = lambda _: None,
 ) -> JobPage:
@@ -131,16 +133,19 @@ async def list_jobs(
     selection, time_range = await resolve_range(database, query.selection)
     query = replace(query, selection=selection)
     facts = await load_list_facts(database, query, cursor)
-    scans = planner(query, facts)
+    scans = planner(query, facts) if planner else await in_delivery_order(database, plan(query, facts))
     is_narrowed = cursor or time_range or query.only_open_jobs or has_tenant_index(query, facts)
     expected_rows = None if is_narrowed else await estimate_job_count(database)
     search = Search(database, resume(scans, cursor), _budget(query, facts, max_batches), progress, expected_rows)
     jobs = list[ListedJob]()
     while True:
         ids = await search.next_batch(limit - len(jobs))
-        if scans[-1].part == "stragglers":  # that scan runs in the opposite direction, so re-sort its ids
-            ids.sort(reverse=scans[0].order is Order.NEWEST)
-        jobs = jobs + await _load_listed_jobs(database, query, ids)
+        batch = await _load_listed_jobs(database, query, ids)
+        if scans[-1].part == "stragglers":  # that scan runs in the opposite direction, so re-sort its jobs
+            batch.sort(
+                key=lambda job: job.sequence if scans[0].by_position else job.id, reverse=scans[0].order is Order.NEWEST
+            )
+        jobs = jobs + batch
         next_cursor = search.cursor._replace(boundary_id=facts.boundary_id).encode() if search.cursor else None
         complete = len(jobs) == limit or next_cursor is None
         page = JobPage(
@@ -190,7 +195,8 @@ async def add_open_jobs(database: Database, selection: Selection, page: JobPage,
         ids = sorted({*ids, *dead_ids}, reverse=True)[:limit]
     listed = {job.id for job in page.jobs}
     unlisted = [job_id for job_id in ids if job_id not in listed]
-    return replace(page, open_jobs=await _load_listed_jobs(database, query, unlisted[:MAX_OPEN_JOBS]))
+    open_jobs = await _load_listed_jobs(database, query, unlisted[:MAX_OPEN_JOBS])
+    return replace(page, open_jobs=sorted(open_jobs, key=lambda job: job.sequence, reverse=True))
 
 
 async def count_jobs(database: Database, selection: Selection) -> dict[str, JobCount]:

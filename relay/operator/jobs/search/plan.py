@@ -38,6 +38,8 @@ class _BaseScan:
     #: A label for a scan that covers only a subset of the jobs. It is added to `name`, so that other scans with the
     #: same order reject this scan's cursors.
     part: str | None = None
+    #: Whether jobs are ordered by their position instead of their id; see delivery_order.py.
+    by_position: bool = False
 
     @property
     def name(self) -> str:

@@ -34,7 +34,7 @@ class JobQuery:
     due: DueFilter | None = None
     #: A JSON path that the payload must match.
     payload: str | None = None
-    #: Sorts by id. The default order depends on the status; see plan.py.
+    #: Sorts by id, or a list of one entity by position. The default order depends on the status; see plan.py.
     sort: Sort | None = None
 
     #: The column that the selection's time range applies to.
