@@ -58,7 +58,7 @@ class Actors:
         self.producers = [
             await self._stack.enter_async_context(await AsyncConnection.connect(self._dsn)) for _ in range(2)
         ]
-        # The first producer's jobs keep their ids at commit, so a lower id can commit late.
+        # The check at commit skips the first producer, so an earlier job can commit late.
         await self.producers[0].set_isolation_level(IsolationLevel.REPEATABLE_READ)
         self.claimers = [await self._actor(n) for n in range(REPLICAS)]
         self.settlers = [await self._actor(REPLICAS + n) for n in range(REPLICAS)]

@@ -213,7 +213,8 @@ class History:
 
     async def _finish_producer(self, n: int, *, commits: bool) -> None:
         producer = self._actors.producers[n]
-        if commits and not self.scenario and self.rng.random() < 0.5:
+        # The second producer is left to the check at commit.
+        if commits and n == 0 and not self.scenario and self.rng.random() < 0.5:
             await producer.execute(MOVE_OWN_SQL)
             self.record.moves.append(f"producer {n} moves its jobs")
         await (producer.commit() if commits else producer.rollback())
