@@ -17,8 +17,8 @@
 --   logical replication                                   the trigger job_follow_id clears the stamp
 --
 -- A restart cannot be distinguished from the restore of a disk snapshot, so it also advances the sequence. The stamp
--- starts out unset, because an upgraded database may be a restored one. Only the installation of a new outbox sets the
--- stamp without advancing the sequence (stamp_new_outbox.sql).
+-- starts out unset, so the first job of a new outbox has an id from the clock too. A column or receiver that is limited
+-- to 32 bits then fails in development, and not after the first restart in production.
 
 
 -- The stamp

@@ -27,9 +27,9 @@ _IDS_AHEAD_OF_CLOCK = (
 async def advance_ids(context: click.Context, *, past: int | None, why: str | None, as_json: bool) -> int:
     """Advance the job id sequence past the ids that another outbox has used.
 
-    Run this command when you move a tenant or an application to another outbox, before jobs are inserted there.
+    Run this command when you move a tenant to an outbox that is already in use, before its jobs are inserted there.
     Otherwise, receivers that compare the Relay-Sequence header drop the new events. The command also repairs a sequence
-    that `relay check` reports as behind its table. After a restore or failover, ids advance automatically.
+    that `relay check` reports as behind its table. A new outbox, a restore or a failover needs no command.
 
     New ids start at the database's current Unix time in microseconds, so they have 16 digits and are below 2^53. The
     command is safe to repeat: it never lowers a sequence, modifies jobs or blocks inserts. If existing ids are already
@@ -37,7 +37,7 @@ async def advance_ids(context: click.Context, *, past: int | None, why: str | No
     used.
 
     \b
-    Example: relay advance-ids --why "moved to a new database"
+    Example: relay advance-ids --why "acme moves here"
     """
     async with open_database(await select_database(context), wake=True) as database:
         advanced = await ids.advance_ids(database, past=past, actor=current_actor(), why=why)

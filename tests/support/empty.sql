@@ -24,7 +24,7 @@ BEGIN
        FROM pg_sequence JOIN pg_class ON oid = seqrelid
       WHERE relnamespace = 'outbox'::regnamespace;
     PERFORM setval('outbox.idle', 0);
-    -- As in a new outbox, job ids start at 1.
+    -- Unlike in a new outbox, job ids start at 1, so that tests can refer to them.
     PERFORM setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'));
     -- A test may have created these optional indexes.
     DROP INDEX IF EXISTS outbox.job_tenant, outbox.job_endpoint_due;

@@ -9,11 +9,11 @@ from pathlib import Path
 import psycopg
 from psycopg import sql
 
-from relay.database.statements import SQL
 from relay.local import postgres
 from relay.local.sandbox import NOBODY, Sandbox, is_root, log_tail
 from tests.support.cache import CACHE, ensure_cached
 from tests.support.ports import free_port
+from tests.support.queries import SMALL_IDS_SQL
 
 
 class Postgres(postgres.Postgres):
@@ -40,7 +40,7 @@ class Postgres(postgres.Postgres):
     def create_database(self, name: str, *, template: str | None = None) -> str:
         """Creates a database and returns its DSN. The optional `template` database must have no connections.
 
-        A copy of an outbox stands in for a new installation, so its job ids continue instead of advancing to the clock.
+        In a copy of an outbox, job ids continue instead of advancing to the clock, so that tests can refer to them.
         """
         names = sql.Identifier(name), sql.Identifier(template or ("template0" if self.collation else "template1"))
         statement = sql.SQL("CREATE DATABASE {} TEMPLATE {}").format(*names)
@@ -55,7 +55,7 @@ class Postgres(postgres.Postgres):
         if template:
             with psycopg.connect(self.dsn(name), autocommit=True) as connection:
                 if connection.execute("SELECT to_regclass('outbox.job_id_stamp')").fetchone() != (None,):
-                    connection.execute(SQL["stamp_new_outbox"])
+                    connection.execute(SMALL_IDS_SQL)
         return self.dsn(name)
 
     def start(self, *, standby: bool = False) -> None:

@@ -12,6 +12,8 @@ from tests.support.waiting import eventually
 
 #: SQL that empties a migrated database.
 RESET_SQL = Path(__file__).with_name("empty.sql").read_bytes()
+#: SQL that keeps the next INSERT from advancing job ids to the clock, so that a test can refer to job 1.
+SMALL_IDS_SQL = b"SELECT setval('outbox.job_id_stamp', outbox.current_id_stamp('outbox.job'))"
 _JOBS = "SELECT destination, status, count(*), sum(attempts) FROM outbox.job GROUP BY 1, 2 ORDER BY 1, 2 LIMIT 100"
 
 Connection = psycopg.AsyncConnection[TupleRow]

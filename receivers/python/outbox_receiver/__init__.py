@@ -132,9 +132,6 @@ def psycopg(
     Sequence numbers from different databases are never compared. If this receiver already got events from a database
     before that database was given a name, pass the name as `first_database`. Its events are then compared with each
     other whether or not they carry the name.
-
-    Warning: a newly installed outbox starts at sequence number 1. If the sender moves to one, its operator must first
-    run `relay advance-ids`, or `drop_older` silently drops the new events.
     """
     statement, values = _build_insert(event, drop_older=drop_older, first_database=first_database)
     return statement.format("%s", "%s", "%s", "%s"), values

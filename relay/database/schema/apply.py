@@ -57,7 +57,7 @@ async def apply_all(
             change = functools.partial(_apply, worker, owner, group, missing, report, one_login=one_login)
             await retry_on_lock_timeout(worker, _name_range(group), change, *required_locks(_files(group, missing)))
         if is_new:
-            await connection.execute(b";\n".join([SQL["compression_enable"], SQL["stamp_new_outbox"]]))
+            await connection.execute(SQL["compression_enable"])
     report(f"applied {_name_range(missing)}" + (f" ({len(missing)} migrations)" if missing[1:] else ""))
     if missing[0].version > 1 and any(m.name == CORRECTIONS_MIGRATION for m in missing):
         await _report_held_captures(worker, owner, report)

@@ -88,8 +88,7 @@ async def migrate(
     belong to someone else, it raises SchemaError unless `roles` is set. An existing installation without roles gets
     them only if `roles` is True. `initial_roles` is the default of `roles` for a new installation.
 
-    A new installation stores large payloads compressed, and its job ids start at 1. An existing installation keeps its
-    compression setting.
+    A new installation stores large payloads compressed. An existing installation keeps its compression setting.
 
     Any number of processes may call this concurrently. Only one applies the migrations, while it holds an advisory lock
     on a second connection. If `skip_if_ready` is true, the call does not wait for that lock, or stops waiting, once it

@@ -245,7 +245,7 @@ def script_parts(after: int, *, one_login: bool, trusts_roles: bool = False) -> 
         parts.append(_QUOTED % statements if migration.version in _WITH_QUESTION_MARKS else statements)
     parts += _terminate(function_statements(after, pending[-1].version))
     if not after:
-        parts += _terminate([SQL["compression_enable"], SQL["stamp_new_outbox"]])
+        parts += _terminate([SQL["compression_enable"]])
     return parts + _terminate([SQL["index_small_outbox"], _BECOME_LOGIN])
 
 

@@ -11,7 +11,6 @@ import outbox_receiver
 from relay.database.statements import SQL
 from tests.integration.cli.jobs import Insert
 from tests.integration.cli.running import Relay
-from tests.support.markdown import snippet
 from tests.support.queries import Connection, rows
 from tests.support.waiting import eventually
 
@@ -64,11 +63,10 @@ async def test_receiver_that_drops_older_events_accepts_new_events_after_advance
     backup = await insert()
     await reserve(connection)
     assert await processed(await insert())
-    command = snippet("docs/operate/backup.md", "sh advance").split(maxsplit=3)[1:]
     for _ in range(2):
         await restore(connection, backup)
         assert not await processed(await insert())
-        assert (await relay(*command)).code == 0
+        assert (await relay("advance-ids")).code == 0
         assert await processed(await insert())
 
 

@@ -18,6 +18,7 @@ from tests.support.engine.store import Store
 from tests.support.environment import MAJOR, OPTIONS
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
+from tests.support.queries import SMALL_IDS_SQL
 
 # Unusual values for the settings of type string.
 TEXTS = {
@@ -120,6 +121,7 @@ async def test_commands_and_job_store_work_with_extreme_role_settings(
 
     with psycopg.connect(odd_user) as producer:
         producer.read_only = False
+        producer.execute(SMALL_IDS_SQL)
         producer.execute(r"""INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', E'{"back": "\\\\slash"}')""")
         for _ in range(2):
             producer.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'e', '{}')")

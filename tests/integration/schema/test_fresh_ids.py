@@ -66,14 +66,22 @@ async def replicate(connection: Connection, job_id: int) -> None:
 # Installing and upgrading
 
 
-async def test_new_outbox_starts_at_id_1(empty: str) -> None:
+async def test_new_outbox_starts_at_the_clock(empty: str) -> None:
     await migrate(empty)
-    assert [await next_id(empty), await next_id(empty)] == [1, 2]
+    async with connected(empty) as connection:
+        assert await value(connection, CLOCK_ID) < await insert(connection) <= await value(connection, CLOCK_ID)
 
 
-async def test_new_outbox_from_the_exported_script_starts_at_id_1(empty: str) -> None:
+async def test_new_outbox_from_the_exported_script_starts_at_the_clock(empty: str) -> None:
     assert psql(empty, build_script()).returncode == 0
-    assert await next_id(empty) == 1
+    async with connected(empty) as connection:
+        assert await value(connection, CLOCK_ID) < await insert(connection)
+
+
+async def test_ids_start_at_the_clock_after_truncate_restart_identity(connection: Connection) -> None:
+    await insert(connection)
+    await connection.execute("TRUNCATE outbox.job RESTART IDENTITY")
+    assert await value(connection, CLOCK_ID) < await insert(connection)
 
 
 @each_migration_method
@@ -103,7 +111,7 @@ async def test_upgrade_stops_until_an_integer_foreign_key_is_widened(empty: str)
     assert "0078_fresh_ids" in await migrate(empty)
 
 
-async def test_check_reports_an_integer_foreign_key_while_ids_are_still_short(copy: str, owner: Connection) -> None:
+async def test_check_reports_an_integer_foreign_key_before_the_first_job(copy: str, owner: Connection) -> None:
     await owner.execute(NARROW_REFERENCE)
     assert "receipt ALTER job_id TYPE bigint" in relay(copy, "check").stdout
 
@@ -199,7 +207,7 @@ async def test_replica_may_start_while_the_next_insert_will_advance_a_lagging_se
 # Logical replication. tests/system/docs/test_operations.py uses a real subscription.
 
 
-async def test_replicated_job_makes_a_new_outbox_advance_its_ids(owner: Connection) -> None:
+async def test_replicated_job_makes_the_subscriber_advance_its_ids(owner: Connection) -> None:
     await replicate(owner, 7)
     assert await value(owner, CLOCK_ID) < await insert(owner)
 

@@ -9,13 +9,12 @@ import httpx
 import pytest
 
 from relay.cli import dead, job, route
-from relay.database.statements import SQL
 from relay.operator.replay import replays
 from relay.web.admin import service
 from relay.web.admin.bulk_links import bulk_command
 from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
 from tests.integration.web.pages import listed_job_ids
-from tests.support.queries import Connection, column
+from tests.support.queries import SMALL_IDS_SQL, Connection, column
 from tests.support.web.dashboard import TOKENS, ServedDashboard
 
 #: For each filter, a value that matches job 1 of TWO_JOBS but not job 2. The tests fail for a filter without an entry.
@@ -104,7 +103,7 @@ async def test_bulk_actions_on_a_filtered_list_select_only_the_listed_jobs(
             ages = ("9 days", "5 min") if name == "until" else ("5 min", "9 days")
             await connection.execute("DELETE FROM outbox.job; DELETE FROM outbox.attempt")
             await connection.execute("ALTER TABLE outbox.job ALTER id RESTART")
-            await connection.execute(SQL["stamp_new_outbox"])
+            await connection.execute(SMALL_IDS_SQL)
             await connection.execute(TWO_JOBS, {"status": status, "first_age": ages[0], "second_age": ages[1]})
             query = urlencode({name: SAMPLES[name], **({"since": "30d"} if name == "payload" else {})})
             paths = [f"/admin/jobs?status={status}&{query}"]

@@ -22,7 +22,6 @@ OLD, NEW = "15", "18"
 EPOCH = 3
 STATUSES = ["blocked", "dead", "discarded", "done", "pending", "running", "unrouted"]
 SETUP = """
-    SELECT setval(pg_get_serial_sequence('outbox.job', 'id'), 5000000000);
     CREATE TABLE orders (id integer PRIMARY KEY);
     SELECT outbox.capture('orders', topic => 'order');
     SELECT outbox.schedule('order.reminder', 'timer', now() + interval '1 d', '{}')

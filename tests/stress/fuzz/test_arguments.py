@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from relay.cli.main import main
 from tests.stress.fuzz.common import SECRET, Fuzz, count_outcome, texts
 from tests.support.configuration import write
+from tests.support.queries import SMALL_IDS_SQL
 
 # Commands that run until they are stopped.
 _ENDLESS = {"run", "portal", "demo", "listen", "tail"}
@@ -72,6 +73,7 @@ def test_any_command_line_exits_with_a_documented_code_and_no_traceback(
     runner = CliRunner()
     assert runner.invoke(main, ["migrate"], env=usual).exit_code == 0
     with psycopg.connect(new_database, autocommit=True) as owner:
+        owner.execute(SMALL_IDS_SQL)
         owner.execute("INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'billing', '{}')")
 
     @given(_line(), _environment)

@@ -1,6 +1,6 @@
 """Seeds an incident in which `billing` returns 500 for `order.paid` for 7 minutes, with the default retry policy."""
 
-from tests.support.queries import Connection
+from tests.support.queries import SMALL_IDS_SQL, Connection
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 #: The failed requests for the payment of order-42, as (seconds since the start, Relay-Attempt header).
@@ -47,6 +47,7 @@ async def record_incident(connection: Connection, *, repaired: bool, others: int
 
     The seeded replica row expires after `HEARTBEAT_TTL_S` unless the test uses `keep_replicas_alive`.
     """
+    await connection.execute(SMALL_IDS_SQL)
     await connection.execute(_SETUP)
     ago = await connection.execute("SELECT now() - %s * interval '1 s'", (_AFTER_S if repaired else _DURING_S,))
     [(began,)] = await ago.fetchall()

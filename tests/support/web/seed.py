@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from tests.support.queries import Connection
+from tests.support.queries import SMALL_IDS_SQL, Connection
 
 MARKUP = '{"note": "<script>document.title = \'owned\'</script><img src=x onerror=alert(1)>"}'
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
@@ -109,6 +109,7 @@ class Seeded:
 
 async def seed(connection: Connection) -> Seeded:
     """Fills an empty outbox. The replica row expires after `HEARTBEAT_TTL_S` unless `keep_replicas_alive` is used."""
+    await connection.execute(SMALL_IDS_SQL)
     await connection.execute(_DESTINATIONS)
     await connection.execute(_REPLICA)
     await connection.execute(_REPLAY)

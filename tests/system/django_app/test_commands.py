@@ -63,6 +63,12 @@ def test_dumpdata_omits_jobs(project: Project) -> None:
     assert [row["model"] for row in json.loads(project.manage("dumpdata", "--all"))] == ["shop.order"]
 
 
+def test_first_job_id_exceeds_32_bits(project: Project) -> None:
+    project.manage("migrate")
+    project.manage("shell", "-c", PAY)
+    assert project.query("SELECT id > 2 ^ 32 FROM outbox.job") == [True]
+
+
 @pytest.mark.parametrize("command", ["flush --no-input", "migrate shop zero", "test"])
 def test_flush_reverse_migration_and_test_commands_keep_existing_jobs(project: Project, command: str) -> None:
     project.add_cases()

@@ -17,7 +17,7 @@ import pytest
 from relay.local.devenv import DSN, POSTGRES_PORT, RECEIVER_PORT
 from tests.support.markdown import ROOT, text
 from tests.support.ports import wait_for_port
-from tests.support.queries import rows, until
+from tests.support.queries import column, rows, until
 from tests.support.waiting import eventually
 
 END = "that was the block"
@@ -116,21 +116,21 @@ async def test_getting_started_commands_work_in_sequence(clone: Path) -> None:
                 await shop.paste(program)
                 await shop.paste(fail)
                 # An attempt made before `relay listen` has started fails with a different error.
-                await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE job_id = 6 AND status = 502")
+                await until(connection, "SELECT count(*) > 0 FROM outbox.attempt WHERE status = 502")
                 assert "no response from http://127.0.0.1:8101" in await shop.paste(explain)
                 await shop.paste(serve)
                 await wait_for_port(8101)
                 # If the receiver started slowly, the next retry is a minute away. If it started quickly, the job may
                 # already be done, and the command fails.
-                await shop.paste("relay job retry 6 --yes || true")
-                await until(connection, "SELECT status = 'done' FROM outbox.job WHERE id = 6")
+                await shop.paste("relay job retry --destination invoices --yes || true")
+                await until(connection, "SELECT status = 'done' FROM outbox.job WHERE destination = 'invoices'")
                 assert (await shop.paste(result)).count("POST /hooks") == 2
                 assert await rows(connection, "SELECT * FROM invoice") == [(43,)]
-                found = await rows(connection, "SELECT id, status FROM outbox.job ORDER BY id")
+                found = await column(connection, "SELECT status FROM outbox.job ORDER BY id")
             await shop.paste(stop)
         finally:
             standing.cancel()
-    assert found == [(1, "done"), (2, "discarded"), (3, "done"), (4, "done"), (5, "done"), (6, "done")]
+    assert found == ["done", "discarded", "done", "done", "done", "done"]
 
 
 async def _accepts_connections() -> bool:

@@ -13,6 +13,7 @@ import outbox_receiver
 from relay.database.schema.migrate import migrate
 from tests.support.markdown import blocks, snippet
 from tests.support.postgres import Postgres
+from tests.support.queries import SMALL_IDS_SQL
 from tests.support.waiting import eventually_sync
 from tests.system.testing.application import run_pytest
 
@@ -255,6 +256,7 @@ def test_relay_starts_after_a_truncation_has_restarted_the_ids(new_database: str
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:
         # Simulates the row that an earlier run leaves behind after TRUNCATE outbox.job RESTART IDENTITY.
+        connection.execute(SMALL_IDS_SQL)
         connection.execute("INSERT INTO outbox.operation (actor, verb, job_id) VALUES ('ada', 'cancel', 1)")
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_one.py").write_text("def test_one(outbox): pass")
@@ -309,7 +311,7 @@ def test_dropped_schema_is_recreated_for_the_next_test(outbox: Outbox, applicati
     application.execute("DROP SCHEMA outbox CASCADE")
     outbox.begin()
     application.execute(INSERT)
-    assert outbox.delivered("order.paid").sequence == 1
+    assert outbox.delivered("order.paid").sequence > 2**32
 
 
 def test_idempotency_key_from_an_earlier_test_is_not_a_duplicate(

@@ -7,14 +7,13 @@ from dataclasses import replace
 import psycopg
 import pytest
 
-from relay.database.statements import SQL
 from relay.engine.claim.loops import Claimer
 from relay.engine.claim.search import MAX_BATCH_SIZE
 from relay.model.delivery import Job, Settlement
 from tests.support.engine.policy import MAIL, SHOP, PolicyHarness
 from tests.support.engine.stage import insert, insert_retries, statuses
 from tests.support.engine.store import Store
-from tests.support.queries import Connection
+from tests.support.queries import SMALL_IDS_SQL, Connection
 
 LIMITED = replace(SHOP, max_in_flight_total=2)
 
@@ -186,7 +185,7 @@ async def commit_late(connection: Connection) -> None:
     )
     await connection.execute("SET session_replication_role = origin")
     # A backdated job in the replica role looks replicated, which would advance the next id to the clock.
-    await connection.execute(SQL["stamp_new_outbox"])
+    await connection.execute(SMALL_IDS_SQL)
 
 
 async def test_late_committed_job_is_claimed_when_a_backlog_ends(claim_loop: ClaimLoop, connection: Connection) -> None:
