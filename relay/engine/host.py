@@ -28,5 +28,8 @@ class Host(Protocol):
     def heartbeat_state(self) -> Mapping[str, object]:
         """Returns additional entries for `outbox.replica.state`, under keys that cannot be destination names."""
 
+    def on_rejoined(self) -> None:
+        """Called when a heartbeat finds that this replica's row has expired or was deleted."""
+
     def on_read_only(self) -> None:
         """Called whenever a heartbeat finds that the database is read-only by default."""

@@ -405,6 +405,10 @@ class Outbox:
         """Whether the latest count of the whole backlog found no job that is blocked with no job ahead of it."""
         return self.sampler.shared_count.rules_out_stranded()
 
+    def on_rejoined(self) -> None:
+        """Checks the registry, because a test cleaner that deleted this replica's row may have emptied it too."""
+        self.loops.wake(LoopName.REGISTRY)
+
     def on_read_only(self) -> None:
         """Starts looking for a writable server, because there may have been a switchover."""
         self._switchover.on_read_only()

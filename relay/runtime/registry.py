@@ -2,7 +2,7 @@
 
 A replica adds its topics to the destinations that are already registered. With multiple databases, `relay sync` may
 miss a database, so the replica also applies that sync itself. Topics are compared every minute too, because a
-`relay sync` with another configuration can remove them at any time.
+`relay sync` with another configuration can remove them at any time, and a test cleaner can empty the registry.
 """
 
 import logging
@@ -41,7 +41,7 @@ class RegistryReconciler:
 
     `on_compared` receives two mappings: the configured topics that are missing from each registered destination, and
     the seconds for which each endpoint topic has been missing from the catalog. If `auto_sync` is false, a
-    missed sync is only reported. During its first minute, the loop compares nothing unless the settings differ from
+    missed sync is only reported. The first step compares nothing unless the settings differ from
     `compared_settings`.
     """
 
@@ -62,39 +62,47 @@ class RegistryReconciler:
         self._subscriber = subscriber
         self._on_synced = on_synced
         self._on_compared = on_compared
-        self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
+        self._is_first_step = True
+        self._unregistered: set[str] = set()
         self._compared_settings = compared_settings
         self._sync_error: str | None = None
         self._retry_s = 0.0
         self._missing_since_s: dict[str, float] = {}
 
     async def step(self) -> float:
-        """Reconciles the registry, and compares the topics when due. Returns the seconds until the next step."""
+        """Reconciles the registry, and compares the topics. Returns the seconds until the next step."""
         # Read the configuration once, so that a reload during this step still counts as new in the next step.
         settings, destinations = self._process.settings, list(self._process.destinations.values())
         is_reloaded = settings is not self._compared_settings
-        is_due = is_reloaded or time.monotonic() >= self._topics_due_s
         retry_s = await self._reconcile(settings, destinations)
         await self._subscriber.apply(self._database)
-        if is_due:
-            await self._compare_topics()
-            self._topics_due_s = time.monotonic() + _TOPICS_EVERY_S
+        if is_reloaded or not self._is_first_step:
+            await self._compare_topics(is_reported=is_reloaded)
+        self._is_first_step = False
         return min(retry_s, _TOPICS_EVERY_S)
 
-    async def _compare_topics(self) -> None:
+    async def _compare_topics(self, *, is_reported: bool) -> None:
         registered, configured = await Destinations(self._database).registered(), self._process.destinations
         uncovered = [
             (entry.name, topics[:_MAX_TOPICS])
             for entry in registered
             if entry.name in configured and (topics := find_uncovered(configured[entry.name].topics, entry.topics))
         ]
-        self._on_compared(dict(uncovered[:_MAX_DESTINATIONS]), await self._compare_catalog())
-
-    async def _compare_catalog(self) -> dict[str, float]:
         section = self._process.settings.endpoints
-        configured = set(section.topics if section.enabled else ())
-        [routed] = await self._database.transact(("routed_topics", {})) if configured else [[]]
-        missing, now_s = sorted(configured - {row.name for row in routed})[:_MAX_TOPICS], time.monotonic()
+        catalog = set(section.topics if section.enabled else ())
+        [routed] = await self._database.transact(("routed_topics", {})) if catalog else [[]]
+        missing_topics = catalog - {row.name for row in routed}
+        self._on_compared(dict(uncovered[:_MAX_DESTINATIONS]), self._track_missing_topics(missing_topics))
+
+        unregistered = set(configured) - {entry.name for entry in registered}
+        if catalog and not routed:
+            unregistered.add(ALL_ENDPOINTS)
+        if unregistered - self._unregistered and not is_reported:
+            await report_differences(self._database, self._process)
+        self._unregistered = unregistered
+
+    def _track_missing_topics(self, topics: set[str]) -> dict[str, float]:
+        missing, now_s = sorted(topics)[:_MAX_TOPICS], time.monotonic()
         self._missing_since_s = {name: self._missing_since_s.get(name, now_s) for name in missing}
         return {name: now_s - since_s for name, since_s in self._missing_since_s.items()}
 

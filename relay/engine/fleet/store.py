@@ -88,6 +88,8 @@ class FleetStore:
         self._own_holds: Mapping[str, DestinationState] = {}
         #: The maintenance loops for which the last heartbeat found work.
         self.due_loops: list[LoopName] = []
+        #: Whether the last heartbeat found that this replica's row had expired or was deleted.
+        self.has_rejoined = False
         #: Whether the last heartbeat found the server or database read-only by default; None before the first one.
         self.read_only: bool | None = None
         #: Like `read_only`, but false if a producer's role overrides the default.
@@ -135,6 +137,7 @@ class FleetStore:
         self._own_holds = stored_holds(states)
         state = {**_states_to_json(states), **(extra_state or {})}
         rows = await self._heartbeat(state, idle=idle, time_commit=time_commit) if self._joined else []
+        self.has_rejoined = self._joined and not rows
         if not rows:
             await self._join(state)
             rows = await self._heartbeat(state, idle=idle, time_commit=time_commit)

@@ -28,6 +28,9 @@ class StandaloneHost:
     def heartbeat_state(self):
         return {}
 
+    def on_rejoined(self):
+        pass
+
     def on_read_only(self):
         pass
 

@@ -46,6 +46,16 @@ async def registered(connection):
     return await value(connection, TOPICS), await column(connection, CATALOG)
 
 
+async def test_running_replica_logs_that_a_test_cleaner_has_emptied_the_registry(installation, connection):
+    replica = await start(installation, "old")
+    await until(connection, "SELECT count(*) = 1 FROM outbox.replica")
+    assert replica.logged("destination_not_registered") + replica.logged("endpoints_differ") == []
+    await connection.execute("DELETE FROM outbox.destination; DELETE FROM outbox.topic")
+    await connection.execute("DELETE FROM outbox.endpoint_setting; DELETE FROM outbox.replica")
+    assert "relay sync" in (await replica.event("destination_not_registered", destination="crm"))["advice"]
+    assert "relay sync" in (await replica.event("endpoints_differ"))["advice"]
+
+
 async def test_start_with_migrate_removes_no_topic(installation, connection):
     await (await start(installation, "new")).stop()
     old = await start(installation, "old")
