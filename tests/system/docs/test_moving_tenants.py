@@ -18,6 +18,7 @@ from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, insert, numbers, set_state, wait_for_status
 from tests.support.installation import NO_EARLY_TRIES, Installation
 from tests.support.markdown import snippet
+from tests.support.moves import move_jobs
 from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Arrival, status
 
@@ -170,6 +171,15 @@ async def test_tenant_move_waits_for_an_in_flight_job_which_fails_but_is_process
     assert inbox.applied == {"order": [1, 2, 3]}
 
 
+async def test_job_with_a_new_position_keeps_its_place_when_its_tenant_moves(shards):
+    north, south = shards.connections.values()
+    for number in (2, 1):
+        await insert(north, "acme", number, "order")
+    await move_jobs(north, await value(north, "SELECT min(id) FROM outbox.job"))
+    await shards.move("north", "south")
+    assert await rows(south, "SELECT payload ->> 'n' FROM outbox.job ORDER BY id") == [("1",), ("2",)]
+
+
 async def test_tenant_backlog_moves_during_delivery_and_other_tenants_stay(shards, inbox, receiver):
     north, south = shards.connections.values()
     write = """
@@ -282,11 +292,12 @@ async def test_tenant_move_fails_while_a_replay_is_running(connection):
             await connection.execute(snippet(PAGE, "take").encode())
 
 
-async def test_tenant_move_copies_all_job_columns_except_id_size_lease_and_discard_fields(connection):
+async def test_tenant_move_copies_all_job_columns_except_order_size_lease_and_discard_fields(connection):
     [copied] = re.findall(r"INSERT INTO outbox\.job \((.*?)\)", snippet(PAGE, "put"), re.DOTALL)
     left_out = {name for (name,) in await rows(connection, COLUMNS)} - set(re.findall(r"\w+", copied))
     # The insert trigger computes uncompressed_bytes again.
-    assert left_out == {"id", "uncompressed_bytes", "locked_until", "locked_by", "discard_reason", "superseded_by"}
+    order = {"id", "relay_sequence"}
+    assert left_out == {*order, "uncompressed_bytes", "locked_until", "locked_by", "discard_reason", "superseded_by"}
 
 
 def test_citus_guide_creates_the_same_views_and_tables_as_the_tenant_move_guide() -> None:

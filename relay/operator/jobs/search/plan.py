@@ -206,7 +206,10 @@ def _scan_by_id(query: JobQuery, order: Order, facts: Facts) -> Scan:
 
 
 def _tenant_view_scan(query: JobQuery, order: Order, facts: Facts) -> Scan:
-    """Reads only the tenant's own index ranges, so that other tenants do not affect the cost or the cursor."""
+    """Reads only the tenant's own index ranges, so that other tenants do not affect the cost or the cursor.
+
+    Only the moved jobs of a selected entity key are read across tenants; see delivery_order.py.
+    """
     all_jobs = IndexScan(query, order, "scan_tenant")
     if not query.only_open_jobs:
         return all_jobs
