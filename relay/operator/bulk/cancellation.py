@@ -9,7 +9,6 @@ from relay.operator.bulk.batches import BulkOperation, BulkOptions, discard_jobs
 from relay.operator.bulk.cancel_rules import filter_cancellable
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
-from relay.operator.jobs.search.delivery_order import in_delivery_order
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import Facts, Scan, has_tenant_index, plan, status_scans
@@ -63,8 +62,7 @@ class WaitingJobs(BulkOperation):
         facts = await load_facts(self._database, query)
         if pinned.unrouted and pinned.entity_key is None:
             return [*status_scans(query, facts)]
-        scans = plan(replace(query, sort="oldest") if has_tenant_index(query, facts) else query, facts)
-        return await in_delivery_order(self._database, scans)
+        return plan(replace(query, sort="oldest") if has_tenant_index(query, facts) else query, facts)
 
     def _is_eligible(self, _pinned: Selection, job: JobSummary, /) -> bool:
         return job.status in CANCELLABLE

@@ -12,7 +12,6 @@ from relay.operator.bulk.report import Report
 from relay.operator.bulk.retry_rules import explain_wait, filter_retryable, report_locked_probe, waits_for_retry
 from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.cursor import Order, Position
-from relay.operator.jobs.search.delivery_order import in_delivery_order
 from relay.operator.jobs.search.facts import load_facts
 from relay.operator.jobs.search.plan import IndexScan, Scan, entity_lanes_scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
@@ -107,9 +106,9 @@ class Retries(BulkOperation):
         query = JobQuery(pinned, "pending")
         facts = await load_facts(self._database, query)
         if has_tenant_index(query, facts):
-            return await in_delivery_order(self._database, plan(replace(query, sort="oldest"), facts))
+            return plan(replace(query, sort="oldest"), facts)
         if pinned.entity_key is not None:
-            return await in_delivery_order(self._database, [entity_lanes_scan(query, facts)])
+            return [entity_lanes_scan(query, facts)]
         [[(started_at,)], awaiting_probe] = await self._database.transact(
             ("now", {}), ("endpoints_awaiting_probe", {"name": pinned.one_destination})
         )
