@@ -34,13 +34,15 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from sqlalchemy import TextClause
 
+# A single job names only the columns that it sets. Parsing and planning the arrays below costs more than the INSERT.
+_INSERT_ONE: LiteralString = "INSERT INTO outbox.job ({names}) VALUES ({values}) RETURNING id"
 # Each field is passed as one array parameter, so the SQL text is the same for any number of jobs or timers.
 _INSERT: LiteralString = """
 INSERT INTO outbox.job (topic, payload, entity_key, destination, body, content_type, headers, idempotency_key,
                         run_at, priority, max_attempts, traceparent, tracestate, expires_at, tenant)
 SELECT j.topic, j.payload::json, j.entity_key, j.destination, j.body, j.content_type, j.headers::jsonb,
        j.idempotency_key, j.run_at, j.priority, j.max_attempts, j.traceparent, j.tracestate, j.expires_at, j.tenant
-  FROM unnest({arrays})
+  FROM unnest({values})
   WITH ORDINALITY AS j ({names}, place)
  ORDER BY j.place
 RETURNING id"""
@@ -51,12 +53,12 @@ SELECT outbox.schedule(
            headers => t.headers::jsonb, idempotency_key => t.idempotency_key, priority => t.priority,
            max_attempts => t.max_attempts, traceparent => t.traceparent, tracestate => t.tracestate,
            expires_at => t.expires_at, tenant => t.tenant)
-  FROM unnest({arrays})
+  FROM unnest({values})
   WITH ORDINALITY AS t ({names}, place)
  ORDER BY t.place"""
 _UNSCHEDULE: LiteralString = """
 SELECT outbox.unschedule(topic => t.topic, name => t.name, tenant => t.tenant)
-  FROM unnest({arrays})
+  FROM unnest({values})
   WITH ORDINALITY AS t ({names}, place)
  ORDER BY t.place"""
 
@@ -79,6 +81,8 @@ _TYPES: dict[LiteralString, LiteralString] = {
     "name": "text",
     "keep_time": "boolean",
 }
+# JSON is passed as text, so that no driver encodes it again.
+_JSON_CASTS: dict[str, LiteralString] = {"payload": "::json", "headers": "::jsonb"}
 # Placeholder numbers are spelled out because psycopg's type hints require a LiteralString, and str(n) is not one.
 _PLACEHOLDER_NUMBERS: list[LiteralString] = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17".split()  # noqa: SIM905
 
@@ -165,7 +169,7 @@ def _require_text(topic: str, **values: object) -> None:
             raise TypeError(f"{name} of {topic!r} must be text, not {type(value).__name__}; pass str(…)")
 
 
-def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[list[object]]]:
+def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[object]]:
     """Returns the arguments for `execute` of a sync or async psycopg connection or cursor.
 
     The statement returns one row per argument, in order. A job is stored as one `outbox.job` row per subscribed
@@ -173,44 +177,50 @@ def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[lis
     its idempotency key. For a timer, the result is the return value of `outbox.schedule` or `outbox.unschedule`.
     Raises TypeError unless all arguments are of the same class.
     """
-    statement, columns = _build_statement(jobs, "%s::{kind}[]")
-    return statement, list(columns.values())
+    statement, parameters = _build_statement(jobs, "%s::{kind}")
+    return statement, list(parameters.values())
 
 
 def asyncpg(*jobs: Job | Schedule | Unschedule) -> tuple[object, ...]:
     """Returns the arguments for asyncpg's `fetch`. See `psycopg` for the rows that the statement returns."""
-    statement, columns = _build_statement(jobs, "${number}::{kind}[]")
-    return statement, *columns.values()
+    statement, parameters = _build_statement(jobs, "${number}::{kind}")
+    return statement, *parameters.values()
 
 
 # The return type is quoted, because `inspect.signature` would otherwise evaluate it and fail.
-def sqlalchemy(*jobs: Job | Schedule | Unschedule) -> "tuple[TextClause, dict[str, list[object]]]":  # noqa: UP037
+def sqlalchemy(*jobs: Job | Schedule | Unschedule) -> "tuple[TextClause, dict[str, object]]":  # noqa: UP037
     """Returns the arguments for SQLAlchemy's sync or async `execute`. See `psycopg` for the rows that it returns."""
     from sqlalchemy import text  # noqa: PLC0415 - only needed by callers of this function
 
-    statement, columns = _build_statement(jobs, "CAST(:{name} AS {kind}[])")
-    return text(statement), columns
+    statement, parameters = _build_statement(jobs, "CAST(:{name} AS {kind})")
+    return text(statement), parameters
 
 
 def _build_statement(
     items: Sequence[Job | Schedule | Unschedule], placeholder: LiteralString
-) -> tuple[LiteralString, _Columns]:
-    """Returns the SQL and its parameters, in order. `placeholder` is the driver's format for an array parameter."""
+) -> tuple[LiteralString, dict[str, object]]:
+    """Returns the SQL and its parameters, in order. `placeholder` is the driver's format for a typed parameter."""
     template, columns = _select_template(items)
-    names: list[LiteralString] = [name for name in _TYPES if name in columns]
-    arrays: list[LiteralString] = [
-        placeholder.format(number=number, name=name, kind=_TYPES[name])
+    is_single = template is _INSERT_ONE
+    parameters: dict[str, object] = (
+        {name: value for name, [value] in columns.items() if value is not None} if is_single else dict(columns)
+    )
+    names: list[LiteralString] = [name for name in _TYPES if name in parameters]
+    values: list[LiteralString] = [
+        placeholder.format(number=number, name=name, kind=_TYPES[name]) + _JSON_CASTS.get(name, "")
+        if is_single
+        else placeholder.format(number=number, name=name, kind=_TYPES[name] + "[]")
         for number, name in zip(_PLACEHOLDER_NUMBERS, names, strict=False)
     ]
-    statement = template.format(arrays=", ".join(arrays), names=", ".join(names))
-    return statement, {name: columns[name] for name in names}
+    statement = template.format(values=", ".join(values), names=", ".join(names))
+    return statement, {name: parameters[name] for name in names}
 
 
 def _select_template(items: Sequence[Job | Schedule | Unschedule]) -> tuple[LiteralString, _Columns]:
     if not items:
         raise ValueError("no job to insert: pass at least one")
     if len(jobs := [item for item in items if isinstance(item, Job)]) == len(items):
-        return _INSERT, _job_columns(jobs)
+        return _INSERT_ONE if len(jobs) == 1 else _INSERT, _job_columns(jobs)
     if len(timers := [item for item in items if isinstance(item, Schedule)]) == len(items):
         return _SCHEDULE, _job_columns([item.job for item in timers]) | _columns(timers, ("name", "keep_time"))
     if all(isinstance(item, Unschedule) for item in items):

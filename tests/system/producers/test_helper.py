@@ -144,6 +144,35 @@ async def test_sqlalchemy_over_asyncpg_stores_every_field(unlocked: str, shop_ow
     assert_stored(shop_owner, ids)
 
 
+def test_psycopg_stores_every_field_of_single_jobs(unlocked: str, shop_owner: str) -> None:
+    with psycopg.connect(unlocked) as connection:
+        rows = [connection.execute(*outbox.psycopg(job)).fetchall() for job in (FULL, BINARY)]
+    assert_stored(shop_owner, [job_id for [(job_id,)] in rows])
+
+
+def test_client_side_binding_stores_every_field_of_single_jobs(unlocked: str, shop_owner: str) -> None:
+    with psycopg.connect(unlocked, cursor_factory=psycopg.ClientCursor) as connection:
+        rows = [connection.execute(*outbox.psycopg(job)).fetchall() for job in (FULL, BINARY)]
+    assert_stored(shop_owner, [job_id for [(job_id,)] in rows])
+
+
+async def test_asyncpg_stores_every_field_of_single_jobs(async_connection: Any, shop_owner: str) -> None:
+    assert_stored(shop_owner, [await async_connection.fetchval(*outbox.asyncpg(job)) for job in (FULL, BINARY)])
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+async def test_sqlalchemy_stores_every_field_of_single_jobs(unlocked: str, shop_owner: str, driver: str) -> None:
+    engine = create_async_engine(driver_url(unlocked, f"postgresql+{driver}"))
+    async with engine.begin() as connection:
+        ids = [await connection.scalar(*outbox.sqlalchemy(job)) for job in (FULL, BINARY)]
+    await engine.dispose()
+    assert_stored(shop_owner, ids)
+
+
+def test_single_job_passes_only_the_fields_that_it_sets() -> None:
+    assert outbox.psycopg(Job("order.paid", "{}", priority=0))[1:] == (["order.paid", "{}", 0],)
+
+
 async def test_tenant_is_stored_without_an_expiry(async_connection: Any, shop_owner: str) -> None:
     await async_connection.fetch(*outbox.asyncpg(BINARY, Job("order.paid", "{}", destination="search", tenant="acme")))
     assert [(job["tenant"], job["expires_at"]) for job in stored(shop_owner)] == [(None, None), ("acme", None)]
