@@ -49,9 +49,10 @@ BEGIN
         RETURN mode;
     END IF;
     IF enabled IS DISTINCT FROM 'O' THEN
-        -- The WHEN clause keeps the trigger from firing in a database that was loaded from a schema-only dump.
-        EXECUTE format('CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON %s REFERENCING NEW TABLE AS inserted '
-                       'FOR EACH STATEMENT WHEN (pg_relation_size(''outbox.current_strict_mode'') > 0) '
+        -- The WHEN clause keeps the trigger from firing in a database that was loaded from a schema-only dump. A
+        -- statement trigger would keep memory for each savepoint until the commit.
+        EXECUTE format('CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON %s '
+                       'FOR EACH ROW WHEN (pg_relation_size(''outbox.current_strict_mode'') > 0) '
                        'EXECUTE FUNCTION outbox.strict_check_insert()', job);
     END IF;
     IF NOT EXISTS (SELECT FROM outbox.current_strict_mode s WHERE s.mode = set_strict_mode.mode) THEN
@@ -135,8 +136,8 @@ BEGIN
 END
 $$;
 
--- Checks the jobs of one INSERT or COPY. The relay's own jobs are recognized by the function that inserts them, because
--- a single-login installation has only one role. Restored and copied jobs are older than the transaction.
+-- Checks a new job. The relay's own jobs are recognized by the function that inserts them, because a single-login
+-- installation has only one role. Restored and copied jobs are older than the transaction.
 CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -144,9 +145,13 @@ CREATE FUNCTION outbox.strict_check_insert() RETURNS trigger
 AS $$
 DECLARE
     callers text;
-    job record;
     is_encoded boolean;
 BEGIN
+    -- One check at commit is enough for a transaction, so later jobs matter only if their payload is a string.
+    IF NEW.created_at < now()
+       OR (current_setting('outbox.strict_queued', true) = 'on' AND json_typeof(NEW.payload) IS DISTINCT FROM 'string') THEN
+        RETURN NULL;
+    END IF;
     -- Only names are matched, because the rest of the text depends on lc_messages. SQL functions appear unqualified.
     GET DIAGNOSTICS callers = PG_CONTEXT;
     IF callers ~ ('outbox[.](route|write_event|fire_timers|copy_jobs|capture_snapshot)[(]|outbox_capture[.]write[(]'
@@ -155,24 +160,22 @@ BEGIN
         RETURN NULL;
     END IF;
 
-    FOR job IN
-        SELECT i.topic, i.payload FROM inserted i WHERE i.created_at >= now() AND json_typeof(i.payload) = 'string'
-    LOOP
+    -- A statement with many such jobs gets one warning.
+    IF json_typeof(NEW.payload) = 'string'
+       AND current_setting('outbox.strict_warned_at', true) IS DISTINCT FROM statement_timestamp()::text THEN
         BEGIN
-            is_encoded := json_typeof((job.payload #>> '{}')::json) IN ('object', 'array');
+            is_encoded := json_typeof((NEW.payload #>> '{}')::json) IN ('object', 'array');
         EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
             is_encoded := false; -- The string is ordinary text.
         END;
         IF is_encoded THEN
-            PERFORM outbox.strict_report('payload_encoded_twice', job.topic);
-            EXIT;
+            PERFORM outbox.strict_report('payload_encoded_twice', NEW.topic);
+            PERFORM set_config('outbox.strict_warned_at', statement_timestamp()::text, true);
         END IF;
-    END LOOP;
+    END IF;
 
-    -- One check per transaction is enough.
-    SELECT i.topic INTO job FROM inserted i WHERE i.created_at >= now() LIMIT 1;
-    IF FOUND AND current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
-        PERFORM set_config('outbox.strict_queued', 'on', true), outbox.strict_queue(job.topic);
+    IF current_setting('outbox.strict_queued', true) IS DISTINCT FROM 'on' THEN
+        PERFORM set_config('outbox.strict_queued', 'on', true), outbox.strict_queue(NEW.topic);
     END IF;
     RETURN NULL;
 END

@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      5ee04d9add4c
+-- functions:      3a07641d1d46
 
 
 -- Positions; see schema/positions.sql
@@ -94,6 +94,23 @@ DROP FUNCTION outbox.check_id_stamp();
 
 CREATE FUNCTION outbox.try_fresh_ids() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 REVOKE EXECUTE ON FUNCTION outbox.try_fresh_ids FROM PUBLIC;
+
+-- Strict mode's trigger becomes a row trigger, and stays disabled if it was.
+DO $$
+DECLARE
+    enabled "char" := (SELECT t.tgenabled FROM pg_trigger t
+                        WHERE t.tgrelid = 'outbox.job'::regclass AND t.tgname = 'job_strict_mode');
+BEGIN
+    IF enabled IS NOT NULL THEN
+        CREATE OR REPLACE TRIGGER job_strict_mode AFTER INSERT ON outbox.job
+            FOR EACH ROW WHEN (pg_catalog.pg_relation_size('outbox.current_strict_mode') > 0)
+            EXECUTE FUNCTION outbox.strict_check_insert();
+    END IF;
+    IF enabled = 'D' THEN
+        ALTER TABLE outbox.job DISABLE TRIGGER job_strict_mode;
+    END IF;
+END
+$$;
 
 
 -- Job ids; see schema/ids.sql

@@ -5,7 +5,7 @@ import pytest
 from psycopg import sql
 
 from tests.support.queries import Connection, column, rows, value
-from tests.support.schema.rows import insert, subscribe
+from tests.support.schema.rows import connected, insert, subscribe
 
 
 async def destinations(connection: Connection) -> list[str | None]:
@@ -287,14 +287,22 @@ async def test_routing_works_with_a_thousand_destinations(connection: Connection
     assert sorted(map(str, names)) == sorted(f"d{n}" for n in range(1, 1001))
 
 
-async def test_subscriber_lookup_uses_the_destination_topics_index(connection: Connection) -> None:
-    await connection.execute(
+@pytest.mark.parametrize("analyzed", ["never", "before", "after"])
+async def test_subscriber_lookup_uses_the_destination_topics_index(copy: str, analyzed: str) -> None:
+    """The session caches its plan while there is one destination."""
+    add = (
         "INSERT INTO outbox.destination (name, topics)"
-        " SELECT 'd' || n, ARRAY['only.' || n] FROM generate_series(1, 5000) n"
+        " SELECT 'd' || n, ARRAY['only.' || n] FROM generate_series(%s::integer, %s::integer) n"
     )
-    await connection.execute("ANALYZE outbox.destination")
     scans = "SELECT pg_stat_get_xact_numscans('outbox.destination_topics'::regclass)"
-    async with connection.transaction():
+    async with connected(copy) as connection, connection.transaction():
+        await connection.execute(add, [1, 1])
+        if analyzed == "before":
+            await connection.execute("ANALYZE outbox.destination")
+        await insert(connection, destination=None, topic="only.1")
+        await connection.execute(add, [2, 200])
+        if analyzed == "after":
+            await connection.execute("ANALYZE outbox.destination")
         before = await value(connection, scans)
         for _ in range(10):
             await insert(connection, destination=None, topic="only.77")

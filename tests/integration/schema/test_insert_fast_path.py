@@ -1,4 +1,4 @@
-"""The insert trigger's fast path for typical rows accepts no row that the full validation would reject or modify."""
+"""The insert trigger's fast path for typical rows has the same results as the full validation."""
 
 import re
 
@@ -20,6 +20,9 @@ CHANGES += [{"run_at": "2002-02-02"}, {"run_at": "2222-02-02"}, {"topic": "relay
 CHANGES += [rows[0] for rows in INVALID_ROWS.values()]
 CASES = [Case([USUAL | change]) for change in CHANGES]
 CASES += [Case([USUAL], settings=("SET LOCAL outbox.traceparent = '00-c-d-01'",))]
+NULLS = dict.fromkeys(("priority", "run_at", "idempotency_key"))
+CASES += [Case([USUAL | NULLS | change]) for change in CHANGES if change.keys() & {*NULLS, "created_at"}]
+CASES += [Case([USUAL | NULLS], settings=(f"SET LOCAL outbox.priority = '{text}'",)) for text in ("3", "4", "")]
 
 # Creates a function that tries each string in the given column and returns the strings that were accepted.
 ACCEPTED = b"""
@@ -48,7 +51,7 @@ def schemas(postgres, template):
     dsns = [postgres.create_database(name, template=template) for name in ("usual_short", "usual_full")]
     with psycopg.connect(dsns[0], autocommit=True) as short, psycopg.connect(dsns[1], autocommit=True) as full:
         [(definition,)] = full.execute("SELECT pg_get_functiondef('outbox.route'::regproc)")
-        without, replaced = re.subn(r"EXIT accept WHEN", "EXIT accept WHEN false AND", definition)
+        without, replaced = re.subn(r"size := CASE WHEN", "size := CASE WHEN false AND", definition)
         assert replaced == 1
         full.execute(without.encode())
         for connection in (short, full):
