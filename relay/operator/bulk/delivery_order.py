@@ -16,7 +16,8 @@ async def batches_in_delivery_order(database: Database, search: Search, batch_si
     """
     held = list[tuple[int, int]]()
     async for ids in search.batches():
-        positions = dict(await database.fetch("moved_among", {"ids": ids})) if ids else {}
+        moved = await database.fetch("moved_among", {"ids": ids}) if ids else []
+        positions = {row.id: row.relay_sequence for row in moved}
         ready = list[int]()
         for job_id in ids:
             while held and held[0][0] < job_id:

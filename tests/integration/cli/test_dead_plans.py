@@ -28,7 +28,7 @@ MAX_PAGES = 100 * 60
 
 @pytest.fixture(scope="module")
 def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
-    """Creates 100 lane-blocking dead letters, and 100 unrouted, 5,000 blocked, 5,000 done and 200 retrying jobs."""
+    """Creates 100 moved, blocking dead letters, and 100 unrouted, 5,000 blocked, 5,000 done and 200 retrying jobs."""
     dsn = postgres.create_database("dead_letters", template=template)
     with psycopg.connect(dsn, autocommit=True) as connection:
         connection.execute(
@@ -50,6 +50,7 @@ def planner(postgres: Postgres, template: str) -> Iterator[Planner]:
             "FROM generate_series(1, 200) AS n"
         )
         connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('billing', '{a}'), ('search', '{a}')")
+        connection.execute("UPDATE outbox.job SET relay_sequence = nextval('outbox.job_id_seq') WHERE status = 'dead'")
         connection.execute("VACUUM ANALYZE outbox.job")
     with closing(Planner(dsn)) as planner:
         yield planner
