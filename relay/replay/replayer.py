@@ -91,6 +91,8 @@ class Replayer:
         self._database = database
         # For each replay, the cursor (due, entity key, job id) at which the next scan for finished jobs starts.
         self._close_cursors: dict[int, tuple[bool, str, int]] = {}
+        # For each replay, the (entity key, position) of the first job in the latest batch; see replay_due.sql.
+        self._due_starts: dict[int, tuple[str, int]] = {}
 
     async def step(self) -> float:
         """Runs one step of each replay; returns the seconds until the next call."""
@@ -171,9 +173,13 @@ class Replayer:
     async def _make_due(self, transaction: Transaction, replay: _Replay) -> tuple[dict[str, object], _Step]:
         """Requeues the jobs of the next entities."""
         batch_size = max(1, min(_DUE_BATCH_SIZE, round(replay.rate_per_s * _SCHEDULE_AHEAD_S)))
-        rows = await transaction.fetch("replay_due", {"id": replay.id, "batch_size": batch_size})
+        entity_key, position = self._due_starts.pop(replay.id, ("", _LOWEST_ID))
+        start = {"start_entity_key": entity_key, "start_position": position}
+        rows = await transaction.fetch("replay_due", {"id": replay.id, "batch_size": batch_size, **start})
         if not rows:
             return {}, _Step(busy=False)
+        # Unlike the end of the batch, its start remains a valid bound if the transaction rolls back.
+        self._due_starts[replay.id] = (rows[0].entity_key, rows[0].position)
         plans = await resends.plan(transaction, [row.id for row in rows if row.is_unchanged], exact=replay.exact)
         # Later jobs count toward the batch, so the remaining entities may have to wait for the next step.
         count = bisect_left(list(accumulate(len(plan.ids) for plan in plans)), batch_size) + 1

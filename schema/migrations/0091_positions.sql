@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      3a07641d1d46
+-- functions:      8f5f78bf7e40
 
 
 -- Positions; see schema/positions.sql

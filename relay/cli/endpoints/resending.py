@@ -134,7 +134,7 @@ async def _resend_each(
     plans = [] if force else await plan_jobs(scope.database, sorted(set(ids)), with_later=with_later, force=False)
     # An entity's first job takes its later jobs with it.
     counts, later_ids = {plan.first_id: plan.jobs for plan in plans}, {i for plan in plans for i in plan.ids[1:]}
-    for job_id in sorted(set(ids) - later_ids):
+    for job_id in await resending.sort_by_position(scope, set(ids) - later_ids):
         await resending.resend(scope, job_id, with_later=not force, force=force)
         batches.append(Resent(counts.get(job_id, 1), None))
 

@@ -7,7 +7,7 @@
 -- that nothing follows a running job. With `dry_run`, nothing is marked.
 --
 -- locks   The deliveries. The caller has locked the lanes, unless this is a dry run.
--- index   job_pkey; job_lane, for the first `cap` jobs of each lane; delivery_pkey; attempt_pkey.
+-- index   job_pkey; job_lane, for each lane's first `cap` jobs by id and by position; delivery_pkey; attempt_pkey.
 -- order   By id.
 WITH given AS MATERIALIZED (
     SELECT j.*
@@ -28,16 +28,36 @@ resent AS MATERIALIZED (
                OVER (PARTITION BY k.destination, k.entity_key) IS TRUE AS must_finish
       FROM (SELECT g.* FROM given g
              UNION
-            SELECT j.*
+            SELECT j.id, j.destination, j.entity_key, j.status, j.attempts, j.claims
               FROM (SELECT DISTINCT g.destination, g.entity_key FROM given g WHERE g.entity_key IS NOT NULL) l
              CROSS JOIN LATERAL (
                    -- BETWEEN instead of `=` makes the planner use job_lane. See claim.sql.
-                   SELECT h.id, h.destination, h.entity_key, h.status, h.attempts, h.claims
-                     FROM outbox.job h
-                    WHERE h.holds_lane AND h.destination = l.destination
-                      AND h.entity_key BETWEEN l.entity_key AND l.entity_key
-                    ORDER BY h.destination, h.entity_key, h.id
-                    LIMIT %(cap)s) j) k
+                   WITH by_id AS MATERIALIZED (
+                       SELECT h.id, h.destination, h.entity_key, h.status, h.attempts, h.claims,
+                              outbox.position_of(h) AS position
+                         FROM outbox.job h
+                        WHERE h.holds_lane AND h.destination = l.destination
+                          AND h.entity_key BETWEEN l.entity_key AND l.entity_key
+                        ORDER BY h.destination, h.entity_key, h.id
+                        LIMIT %(cap)s)
+                   SELECT b.* FROM by_id b
+                    UNION ALL
+                   -- If one of those jobs has moved, the jobs with ids up to its position can precede it.
+                   (SELECT o.*
+                      FROM (SELECT max(b.id) AS id, max(b.position) AS position
+                              FROM by_id b
+                            HAVING count(*) = %(cap)s AND max(b.position) > max(b.id)) e
+                     CROSS JOIN LATERAL (
+                           SELECT h.id, h.destination, h.entity_key, h.status, h.attempts, h.claims,
+                                  outbox.position_of(h) AS position
+                             FROM outbox.job h
+                            WHERE h.holds_lane AND h.entity_key IS NOT NULL
+                              AND h.destination = ANY (ARRAY[l.destination]) AND h.entity_key = l.entity_key
+                              AND h.id > e.id AND h.id < e.position
+                            ORDER BY h.destination, h.entity_key, h.id
+                           OFFSET 0) o
+                     ORDER BY o.position
+                     LIMIT %(cap)s)) j) k
      CROSS JOIN LATERAL \ir last_delivery.sql d
      WHERE k.status IN ('pending', 'blocked', 'running')
 ),

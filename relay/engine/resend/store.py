@@ -19,8 +19,11 @@ class EntityPlan:
 
     destination: str
     entity_key: str | None
-    #: The lowest selected id.
+    #: The first selected job, and its position.
     first_id: int
+    first_position: int
+    #: The position of the first job that is resent.
+    first_sent_position: int | None
     #: The jobs that `start` requeues. They are the first of `jobs`.
     ids: list[int]
     #: The number of jobs that are resent, and how many of them were not selected.
@@ -73,7 +76,7 @@ async def require_indexes(source: Database | Transaction) -> None:
 
 
 async def plan(source: Database | Transaction, ids: Sequence[int], *, exact: bool = False) -> list[EntityPlan]:
-    """Returns what a resend of the delivered jobs in `ids` would send, sorted by `first_id`. Other ids are ignored."""
+    """Returns what a resend of the delivered jobs in `ids` would send, by `first_position`. Other ids are ignored."""
     if not ids:
         return []
     if not exact:

@@ -74,10 +74,11 @@ async def resend_filtered(
         "limit": resending.MAX_JOBS + 1,
     }
     for _ in range(MAX_SCANS):
-        [(ids, last_scanned)] = await scope.database.fetch("endpoint_filtered_scan", scan)
+        [(ids, positions, last_scanned)] = await scope.database.fetch("endpoint_filtered_scan", scan)
         payloads = await read_payloads(scope.database, ids[: resending.MAX_JOBS])
-        matching = [job_id for job_id, body in payloads.items() if not rejects(current, body)]
-        scan["after"] = end = max(payloads) if len(payloads) < len(ids) else last_scanned
+        read = zip(payloads.items(), positions, strict=False)
+        matching = {job_id: position for (job_id, body), position in read if not rejects(current, body)}
+        scan["after"] = end = positions[len(payloads) - 1] if len(payloads) < len(ids) else last_scanned
         if matching or end is None:
             break
     return await resending.resend_undelivered(scope, name, matching, end, force=force)

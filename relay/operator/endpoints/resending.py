@@ -4,6 +4,7 @@ A resend is a redrive. The job keeps its idempotency key. It is sent with `Relay
 before, or if it no longer blocked its entity. An undelivered job is sent after a newer job only with `force`.
 """
 
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import cast
@@ -95,7 +96,7 @@ async def resend(scope: TenantScope, job_id: int, *, with_later: bool = False, f
 async def resend_dead(
     scope: TenantScope, name: str, *, since: datetime | timedelta, cursor: str | None = None, force: bool = False
 ) -> Resent:
-    """Requeues up to MAX_JOBS of an endpoint's dead jobs that died at or after `since`, in id order.
+    """Requeues up to MAX_JOBS of an endpoint's dead jobs that died at or after `since`, by position.
 
     Raises NotFoundError, InvalidFieldError or QuotaExceededError.
     """
@@ -109,32 +110,40 @@ async def resend_dead(
         "batch_size": SCAN_SIZE,
         "limit": MAX_JOBS + 1,
     }
-    [(ids, last_scanned)] = await scope.database.fetch("endpoint_dead_scan", scan)
-    end = ids[MAX_JOBS - 1] if len(ids) > MAX_JOBS else last_scanned
-    return await resend_undelivered(scope, name, ids[:MAX_JOBS], end, force=force)
+    [(ids, positions, last_scanned)] = await scope.database.fetch("endpoint_dead_scan", scan)
+    end = positions[MAX_JOBS - 1] if len(ids) > MAX_JOBS else last_scanned
+    return await resend_undelivered(scope, name, dict(zip(ids[:MAX_JOBS], positions, strict=False)), end, force=force)
 
 
-async def resend_undelivered(scope: TenantScope, name: str, ids: list[int], end: int | None, *, force: bool) -> Resent:
+async def resend_undelivered(
+    scope: TenantScope, name: str, positions: Mapping[int, int], end: int | None, *, force: bool
+) -> Resent:
     """Requeues an endpoint's dead or discarded jobs as far as the quota allows. `end` is the cursor that follows them.
 
-    Unless `force` is true, skips the jobs that could arrive after a newer job of their entity.
+    `positions` maps the jobs' ids to their positions. Unless `force` is true, skips the jobs that could arrive after a
+    newer job of their entity.
     """
     async with guard_order(scope.database) as guard, scope.transaction() as transaction:
         await scope.lock_endpoint(transaction, name)
-        is_overtaken = await _check_order(transaction, ids)
+        is_overtaken = await _check_order(transaction, list(positions))
         wanted = [job_id for job_id in is_overtaken if force or not is_overtaken[job_id]]
         granted = await quota.consume(scope, transaction, "resend", len(wanted)) if wanted else 0
         resent = await redrive(scope, transaction, wanted[:granted], None if force else guard) if wanted else 0
     if resent:
         await notify_replicas(scope.database, [name])
     resent -= len(guard.overtaken)
-    cursor = wanted[granted - 1] if granted < len(wanted) else end
-    examined = sum(cursor is None or job_id <= cursor for job_id in is_overtaken)
+    cursor = positions[wanted[granted - 1]] if granted < len(wanted) else end
+    examined = sum(cursor is None or positions[job_id] <= cursor for job_id in is_overtaken)
     return Resent(resent, str(cursor) if cursor else None, skipped=examined - resent)
 
 
+async def sort_by_position(scope: TenantScope, ids: Collection[int]) -> list[int]:
+    """Returns the ids of one endpoint's jobs in delivery order. The caller must check that they are the tenant's."""
+    return [row.id for row in await scope.database.fetch("job_summaries", {"ids": list(ids), "max_ages_s": None})]
+
+
 async def _check_order(transaction: Transaction, ids: list[int]) -> dict[int, bool]:
-    """Returns whether each job that is still dead or discarded could arrive after a newer job of its entity."""
+    """Returns whether each job that is still dead or discarded could arrive after a newer job, in delivery order."""
     rows = await transaction.fetch("job_summaries", {"ids": ids, "max_ages_s": None}) if ids else []
     return {row.id: row.overtaken for row in rows if row.status in {"dead", "discarded"}}
 

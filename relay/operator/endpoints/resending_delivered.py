@@ -1,10 +1,11 @@
 """Resends the jobs that were delivered to an endpoint in a time range, and previews such a resend.
 
-endpoint_delivered_scan.sql defines which jobs a range selects. Each batch scans them in id order, and requeues whole
+endpoint_delivered_scan.sql defines which jobs a range selects. Each batch scans them by position, and requeues whole
 entities through `relay.engine.resend`. The cursor is therefore the only state, and a resend can end after any batch.
 """
 
 import itertools
+from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -24,7 +25,7 @@ from relay.operator.endpoints.resend_warnings import RangeSummary
 from relay.rules.matching.topics import matching_patterns
 from relay.text.times import LATEST
 
-#: One batch scans at most this number of the tenant's jobs in id order.
+#: One batch scans about this number of the tenant's jobs.
 SCAN_SIZE = 5_000
 #: The maximum number of batches for a preview, and for one resend in the portal.
 MAX_BATCHES = 60
@@ -89,14 +90,14 @@ class Preview:
 
 @dataclass(frozen=True, slots=True)
 class _Cursor:
-    """The position of a resend. The first call fixes `last_id` and `started_us`.
+    """A resend continues after the job position `after`. The first call fixes `last_position` and `started_us`.
 
-    `last_id` excludes later jobs, so that the resend ends. Ages count back from `started_us`, a Unix time in
+    `last_position` excludes later jobs, so that the resend ends. Ages count back from `started_us`, a Unix time in
     microseconds, so that the range does not move while the caller waits for the next hour's quota.
     """
 
     after: int
-    last_id: int
+    last_position: int
     started_us: int
 
     @property
@@ -112,7 +113,7 @@ class _Cursor:
 class _Scan:
     """A validated resend, with the `parameters` of its next scan."""
 
-    position: _Cursor
+    cursor: _Cursor
     parameters: Mapping[str, object]
     since: datetime
     until: datetime
@@ -147,20 +148,21 @@ async def resend_delivered(
     async with scope.transaction() as transaction:
         await scope.lock_endpoint(transaction, name)
         [batch] = await transaction.fetch("endpoint_delivered_scan", scan.parameters)
-        plans, left_id = await _plan_batch(scope, transaction, batch.ids, exact=selection.force)
+        plans, left_position = await _plan_batch(scope, transaction, batch, exact=selection.force)
         await resends.start(transaction, plans, exact=selection.force, actor=scope.actor, why=scope.why)
     if resent := sum(plan.jobs for plan in plans):
         await notify_replicas(scope.database, [name])
-    after = batch.last_scanned if left_id is None else left_id - 1
-    next_cursor = None if after is None else str(replace(scan.position, after=after))
+    after = batch.last_scanned if left_position is None else left_position - 1
+    next_cursor = None if after is None else str(replace(scan.cursor, after=after))
     summary, skipped = scan.summarize([batch]), sum(plan.skipped for plan in plans)
     return resending.Resent(resent, next_cursor, summary.warnings, summary.history_start, skipped=skipped)
 
 
 async def _plan_batch(
-    scope: TenantScope, transaction: Transaction, ids: list[int], *, exact: bool
+    scope: TenantScope, transaction: Transaction, batch: Row, *, exact: bool
 ) -> tuple[list[EntityPlan], int | None]:
-    """Plans a prefix of `ids` and consumes its quota. Also returns the first id that is left for the next batch."""
+    """Plans a prefix of a scanned batch and consumes its quota. Also returns the first position that is left."""
+    ids, positions = batch.ids, batch.positions
     # Planning reads all later jobs of an entity, so start with few ids, in case their entities already fill the batch.
     for size in (*_TRIAL_SIZES, resending.MAX_JOBS):
         plans = await resends.plan(transaction, ids[:size], exact=exact)
@@ -170,12 +172,11 @@ async def _plan_batch(
     if wanted := sum(plan.jobs for plan in taken):
         granted = await quota.consume(scope, transaction, "resend", wanted)
         taken = _take(taken, granted) if granted < wanted else taken
-    left_ids = [plan.first_id for plan in plans[len(taken) :]] + ids[size:]
-    left_id = min(left_ids, default=None)
-    if left_id is not None and any(plan.skipped for plan in taken):
+    left_position = min([plan.first_position for plan in plans[len(taken) :]] + positions[size:], default=None)
+    if left_position is not None and any(plan.skipped for plan in taken):
         # The next batch finds and counts the skipped jobs that follow its cursor.
-        taken = await resends.plan(transaction, [job_id for job_id in ids if job_id < left_id], exact=exact)
-    return taken, left_id
+        taken = await resends.plan(transaction, ids[: bisect_left(positions, left_position)], exact=exact)
+    return taken, left_position
 
 
 def _take(plans: Sequence[EntityPlan], limit: int) -> list[EntityPlan]:
@@ -219,9 +220,9 @@ async def load_state(scope: TenantScope, name: str) -> Row:
 
 async def _prepare(scope: TenantScope, name: str, selection: DeliveredRange, cursor: str | None) -> _Scan:
     choice.reject_both(with_later=selection.with_later, force=selection.force)
-    position = None if cursor is None else _parse_cursor(cursor)
+    parsed = None if cursor is None else _parse_cursor(cursor)
     endpoint, state = {"tenant": scope.tenant, "name": name}, await load_state(scope, name)
-    started_at = state.now if position is None else position.started_at
+    started_at = state.now if parsed is None else parsed.started_at
     since = started_at - selection.since if isinstance(selection.since, timedelta) else selection.since
     until = started_at - selection.until if isinstance(selection.until, timedelta) else selection.until
     if until is not None and until < since:
@@ -231,9 +232,9 @@ async def _prepare(scope: TenantScope, name: str, selection: DeliveredRange, cur
     if selection.topic is not None and not any(pattern in matching_patterns(topic) for topic in state.catalog):
         raise InvalidFieldError("topic", "matches no topic in the catalog; check its spelling, or omit it")
     late_ids = list[int]()
-    if position is None:
-        after, last_id, late_ids = await _find_start(scope, {**endpoint, "since": since})
-        position = _Cursor(after, last_id, (started_at - _EPOCH) // _MICROSECOND)
+    if parsed is None:
+        after, last_position, late_ids = await _find_start(scope, {**endpoint, "since": since})
+        parsed = _Cursor(after, last_position, (started_at - _EPOCH) // _MICROSECOND)
     topics = [topic for topic in state.subscribed if pattern in matching_patterns(topic)]
     parameters = {
         **endpoint,
@@ -242,26 +243,26 @@ async def _prepare(scope: TenantScope, name: str, selection: DeliveredRange, cur
         "started_at": started_at,
         "subscribed": state.subscribed,
         "topics": topics,
-        "after": position.after,
-        "last_id": position.last_id,
+        "after": parsed.after,
+        "last_position": parsed.last_position,
         "late_ids": late_ids,
         "batch_size": SCAN_SIZE,
     }
-    return _Scan(position, parameters, since, until or LATEST, topics, state.pruned_at)
+    return _Scan(parsed, parameters, since, until or LATEST, topics, state.pruned_at)
 
 
 async def _find_start(scope: TenantScope, parameters: Mapping[str, object]) -> tuple[int, int, list[int]]:
-    """Returns the id after which the scan starts, its last id, and the lower ids that it has to examine too."""
+    """Returns the positions after which the scan starts and at which it ends, and the lower ids to examine too."""
     limits = {"batch_size": _BOUNDS_SIZE, "cap": SCAN_SIZE}
     [bounds] = await scope.database.fetch("endpoint_delivered_bounds", {**parameters, **limits})
     # One more batch of the tenant's jobs is cheaper than a search that reads the recent jobs of all tenants.
     if bounds.older < SCAN_SIZE:
-        return 0, bounds.last_id, []
+        return 0, bounds.last_position, []
     pages, searched = await _find_late(scope, parameters, bounds.after)
     ids = sorted({job_id for page in pages for job_id in page.ids})
     # Late jobs beyond one batch are left to the scan too.
     first_id = min([searched + 1, *ids[SCAN_SIZE:]])
-    return first_id - 1, bounds.last_id, [job_id for job_id in ids if job_id < first_id]
+    return first_id - 1, bounds.last_position, [job_id for job_id in ids if job_id < first_id]
 
 
 async def _find_late(scope: TenantScope, parameters: Mapping[str, object], after: int) -> tuple[list[Row], int]:

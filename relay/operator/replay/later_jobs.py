@@ -17,7 +17,7 @@ class EntityTotals:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        # For each entity, the first job that is sent, and the number of jobs that are sent.
+        # For each entity, the position of the first job that is sent, and the number of jobs that are sent.
         self._sent: dict[str, tuple[int, int]] = {}
         self._topics: set[str] = set()
         self._last_finished_at: datetime | None = None
@@ -28,19 +28,19 @@ class EntityTotals:
         """The number of jobs that would be sent, including later jobs."""
         return sum(jobs for _, jobs in self._sent.values())
 
-    async def add(self, selected: Iterable[tuple[str, int]]) -> None:
-        """Adds (entity key, job id) pairs."""
+    async def add(self, selected: Iterable[tuple[str, int, int]]) -> None:
+        """Adds (entity key, job id, position) tuples."""
         uncounted = defaultdict[str, list[int]](list)
-        for key, job_id in selected:
-            if key not in self._sent or job_id < self._sent[key][0]:
+        for key, job_id, position in selected:
+            if key not in self._sent or position < self._sent[key][0]:
                 uncounted[key].append(job_id)
         entities = list(uncounted.values())
         for start in range(0, len(entities), _BATCH_SIZE):
             ids = [job_id for entity in entities[start : start + _BATCH_SIZE] for job_id in entity]
             for plan in await resends.plan(self._database, ids):
                 self.skipped += plan.skipped
-                if plan.entity_key and plan.last_finished_at:
-                    self._sent[plan.entity_key] = (plan.ids[0], plan.jobs)
+                if plan.entity_key and plan.first_sent_position and plan.last_finished_at:
+                    self._sent[plan.entity_key] = (plan.first_sent_position, plan.jobs)
                     self._topics.update(plan.topics)
                     self._last_finished_at = max(self._last_finished_at or plan.last_finished_at, plan.last_finished_at)
 

@@ -316,7 +316,7 @@ class Replays:
             entities.update(batch.entity_keys or ())
             if totals and batch.ids:
                 ordered += len(batch.ids)
-                await totals.add(zip(batch.entity_keys, batch.ids, strict=True))
+                await totals.add(zip(batch.entity_keys, batch.ids, batch.positions, strict=True))
             examined += scanned
             on_progress(examined)
         plan.entities = len(entities)

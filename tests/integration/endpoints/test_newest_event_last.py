@@ -27,6 +27,7 @@ from relay.replay.replayer import Replayer
 from tests.support.endpoints.rows import create_endpoint
 from tests.support.engine.jobs import LEASE_S, Jobs, claim, dead, done, retry
 from tests.support.engine.store import Store
+from tests.support.moves import move_jobs
 from tests.support.queries import column
 
 STEPS = 250
@@ -38,10 +39,12 @@ BUSY = """
 SELECT EXISTS (SELECT FROM outbox.job WHERE holds_lane AND status <> 'unrouted')
     OR EXISTS (SELECT FROM outbox.replay WHERE ended_at IS NULL)
 """
+LATER_VERSIONS = "SELECT id FROM outbox.job WHERE payload::text::int > %s ORDER BY payload::text::int, id"
 # Erasing a job cannot take back an earlier job that is already being resent.
 ERASABLE = """
-SELECT max(id) FROM outbox.job WHERE status = 'done' AND entity_key = %s
+SELECT id FROM outbox.job WHERE status = 'done' AND entity_key = %s
    AND NOT EXISTS (SELECT FROM outbox.job WHERE redrive AND holds_lane)
+ ORDER BY outbox.position_of(job) DESC
 """
 
 
@@ -61,11 +64,15 @@ class Simulation:
         self.range = self.cursor = None
 
     async def write(self):
-        self.version += 1
-        event = {"topic": self.random.choice(TOPICS), "payload": str(self.version)}
+        """Inserts the next events of an entity in any order, and moves the jobs into the order of their versions."""
+        versions = range(self.version + 1, self.version + 1 + self.random.choice([1, 1, 2, 3]))
+        self.version = versions[-1]
         target = {"tenant": "acme"} if self.random.random() < 0.5 else {}
         key = self.random.choice(ENTITIES)
-        await self.jobs.add(key if target else key.upper(), None, **event, **target)
+        for version in self.random.sample(versions, len(versions)):
+            event = {"topic": self.random.choice(TOPICS), "payload": str(version)}
+            await self.jobs.add(key if target else key.upper(), None, **event, **target)
+        await move_jobs(self.jobs.connection, *await column(self.jobs.connection, LATER_VERSIONS, versions[0]))
 
     async def toggle_subscription(self):
         await self.jobs.connection.execute(
@@ -140,7 +147,7 @@ class Simulation:
         await prune_jobs(self.database, 1e-6, limit=self.random.randint(1, 3))
 
     async def run(self):
-        traffic = {self.write: 5, self.claim: 6, self.respond: 14}
+        traffic = {self.write: 3, self.claim: 6, self.respond: 14}
         operations = {
             self.step_replay: 4, self.start_replay: 1, self.stop_replay: 0.5, self.resend_range: 1,
             self.stop_resend: 0.7, self.resend_job: 2, self.resend_failed: 0.7, self.route: 0.5,
@@ -162,7 +169,10 @@ class Simulation:
 async def test_each_entity_ends_with_its_newest_event(acme, connection, monkeypatch, seed):
     monkeypatch.setattr("relay.replay.replayer._DUE_BATCH_SIZE", 2)
     monkeypatch.setattr("relay.engine.resend.store._MAX_JOBS_PER_ENTITY", 3 if seed % 2 else 100)
+    monkeypatch.setattr("relay.engine.resend.follow._MAX_JOBS", 1 if seed % 2 else 100)
     monkeypatch.setattr(resending, "MAX_JOBS", 3)
+    monkeypatch.setattr(resending, "SCAN_SIZE", 2)
+    monkeypatch.setattr(resending_delivered, "SCAN_SIZE", 5)
     await connection.execute("INSERT INTO outbox.destination (name, topics) VALUES ('a', '{order.*}')")
     simulation = Simulation(seed, acme, await create_endpoint(acme), connection)
 

@@ -11,6 +11,7 @@ from relay.operator.bulk.dead_letters import DeadLetters
 from relay.operator.bulk.erasure import Erasure
 from relay.operator.jobs.selection import Selection
 from tests.support.engine.jobs import claim, dead, done, retry
+from tests.support.moves import move_jobs
 
 
 async def deliver(store):
@@ -41,9 +42,11 @@ async def respond(store, status):
 
 @pytest.fixture
 async def ids(store, jobs):
-    """Three delivered jobs of the entity `e`."""
-    await jobs.add_many(3, "e")
-    return await deliver(store)
+    """Three delivered jobs of the entity `e`, in delivery order. Two have moved, so their ids descend."""
+    third, second, first = await jobs.add_many(3, "e")
+    await move_jobs(jobs.connection, second, third)
+    assert await deliver(store) == [first, second, third]
+    return [first, second, third]
 
 
 async def test_later_jobs_follow_once_and_precede_new_jobs(store, jobs, ids):
@@ -89,6 +92,33 @@ async def test_settles_requeue_the_jobs_beyond_the_cap(store, ids, monkeypatch):
     monkeypatch.setattr("relay.engine.resend.follow._MAX_JOBS", 1)
     await resend(store, ids[0])
     assert await deliver(store) == ids
+
+
+async def test_retention_keeps_the_follower_of_a_resend_that_a_moved_job_hides(store, jobs):
+    new, old, running = await jobs.add_many(3, "e")
+    await move_jobs(jobs.connection, new)
+    await store.settle([done(job) for job in await claim(store)])
+    [in_flight] = await claim(store)
+    await resend(store, old)
+    await store.settle([done(in_flight)])
+    await prune_jobs(store.database, 0.0, limit=10)
+    assert await deliver(store) == [old, running, new]
+
+
+async def test_retention_does_not_wait_for_a_moved_job_that_is_not_resent(store, jobs, ids):
+    await resend(store, ids[0])
+    await deliver(store)
+    waiting, _ = await jobs.add_many(2, "e")
+    await move_jobs(jobs.connection, waiting)
+    await store.settle([done(job) for job in await claim(store)])
+    assert (await prune_jobs(store.database, 0.0, limit=10)).rows == 4
+
+
+async def test_stop_finds_the_running_job_beyond_the_cap_by_id(store, ids, monkeypatch):
+    await resend(store, ids[0])
+    await claim(store)
+    monkeypatch.setattr("relay.engine.resend.store._MAX_JOBS_PER_ENTITY", 1)
+    assert (await stop(store, ids[2])).stopped == 0
 
 
 async def test_entity_continues_past_a_job_that_dies(store, ids):

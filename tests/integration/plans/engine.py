@@ -278,7 +278,7 @@ CASES = {
     "replay_scan, added": given("replay_scan", {**SCAN, "ids": None, "replay_id": 1}),
     "oldest_done": given("oldest_done", {}),
     "replay_next": given("replay_next", {"after": 0, "cap": 64}),
-    "replay_due": given("replay_due", {"id": 1, "batch_size": 64}),
+    "replay_due": given("replay_due", {"id": 1, "batch_size": 64, "start_entity_key": "", "start_position": 0}),
     "resend_plan": Case("resend_plan", resend, WRITES),
     "resend_start": Case("resend_start", resend, WRITES),
     "resend_follow": Case("resend_follow", resend, WRITES),

@@ -46,7 +46,7 @@ CASES: dict[str, Parameters] = {
         **SCAN,
         "name": NAME,
         "after": 190,
-        "last_id": 200,
+        "last_position": 200,
         "since": "-infinity",
         "until": "infinity",
         "started_at": "infinity",

@@ -1,5 +1,6 @@
 """A replay resends delivered jobs in per-entity order. Stopping a replay restores the jobs that it has not sent."""
 
+import random
 from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import Any
@@ -23,6 +24,7 @@ from relay.replay.replayer import Replayer
 from relay.text.times import format_time
 from tests.support.engine.jobs import Jobs, claim, claim_ids, dead, done, reclaim, retry, webhook
 from tests.support.engine.store import Store
+from tests.support.moves import move_jobs
 from tests.support.queries import Connection, column, rows
 
 
@@ -427,3 +429,34 @@ async def test_replay_leaves_out_topics_without_a_subscription(store: Store, job
     assert (plan.jobs, plan.unsubscribed) == (1, 1)
     await replaying.start()
     assert [job.id for job in await deliver(store)] == [named]
+
+
+@pytest.mark.parametrize("force", [False, True])
+@pytest.mark.parametrize("batch_size", [1, 3])
+async def test_replay_follows_positions_across_batches(
+    store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch, batch_size: int, *, force: bool
+) -> None:
+    monkeypatch.setattr("relay.replay.replayer._DUE_BATCH_SIZE", batch_size)
+    shuffle = random.Random(batch_size)
+    for key, count, moved in (("e", 7, 5), ("e", 1, 0), ("f", 2, 1), ("e", 4, 3)):
+        await move_jobs(jobs.connection, *shuffle.sample(await jobs.add_many(count, key), moved))
+    first = await deliver(store)
+    replay, again = await replaying.start(force=force), []
+    while (await replaying.replays.show(replay.id)).state != "done":
+        again += await deliver(store)
+        await replaying.replayer.step()
+    for key in "ef":
+        assert [job.id for job in again if job.entity_key == key] == [job.id for job in first if job.entity_key == key]
+
+
+async def test_plan_counts_from_the_first_position_if_a_moved_job_was_delivered_earlier(
+    store: Store, jobs: Jobs, replaying: Replaying, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("relay.operator.replay.replays._BATCH_SIZE", 1)
+    moved, first = await jobs.add_many(2, "e", topic="paid")
+    await move_jobs(jobs.connection, moved)
+    await jobs.add("e", topic="refunded")
+    await deliver(store)
+    await jobs.change(first, "finished_at = now()")
+    plan = await replaying.replays.plan(Selection(destination="a", topic="paid"))
+    assert (plan.jobs, plan.later_jobs) == (3, 1)

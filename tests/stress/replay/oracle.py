@@ -10,7 +10,7 @@ def as_ordered_requests(requests: Iterable[Request]) -> list[Request]:
     """Returns each lane's requests from its first replayed job onward, marked as ordinary requests.
 
     A live job may therefore arrive before or after all replayed jobs of its entity. If it arrives between them, the
-    oracle reports an inversion, because the live job has a higher id.
+    oracle reports an inversion, because the live job has a higher position.
     """
     begun, found = set(), []
     for each in sorted(requests, key=lambda each: each.began_s):

@@ -1,8 +1,9 @@
 """Replay and backfill of delivered jobs while producers keep inserting.
 
 Quiet periods alternate with replays. Live jobs are inserted throughout, for both replayed and other entities; some of
-their transactions begin before a replay and commit during it. A replica is killed during the last replay. Then a new
-destination is backfilled, again with transactions already open. All tests check the same run.
+their transactions begin before a replay and commit during it. A third of the history has moved. A replica is killed
+during the last replay. Then a new destination is backfilled, again with transactions already open. All tests check the
+same run.
 """
 
 import asyncio
@@ -24,8 +25,9 @@ from tests.stress.replay.oracle import as_ordered_requests, duplicate_attempts
 from tests.support import oracle
 from tests.support.databases import connected, temporary_database
 from tests.support.installation import Installation
+from tests.support.moves import move_jobs
 from tests.support.percentile import p99
-from tests.support.queries import rows, until, value
+from tests.support.queries import column, rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept
 
 # The receiver takes this long, so that the latency of live jobs consists of more than scheduling on a busy machine.
@@ -40,19 +42,20 @@ INSERT INTO outbox.job (topic, entity_key, payload)
 SELECT 'history', 'entity-' || n %% %s, '{}' FROM generate_series(1, %s) n
 RETURNING id
 """
+POSITIONS = "SELECT outbox.position_of(job) FROM outbox.job"
 LIVE = "SELECT outbox.enqueue_ordered('live', %s, '{}')"
 ALL_DONE = "SELECT every(status = 'done') FROM outbox.job"
 # Exclude the background producer's entities, which always have an unfinished job.
 ENTITIES_DONE = "SELECT every(status = 'done') FROM outbox.job WHERE entity_key LIKE 'entity-%%'"
 # The events of each entity, in the order in which the two destinations get them.
 ORDERS = """
-SELECT e.entity_key, array_agg(e.idempotency_key ORDER BY e.id) FILTER (WHERE e.destination = 'shop'),
-       array_agg(e.idempotency_key ORDER BY e.id) FILTER (WHERE e.destination = 'archive')
+SELECT e.entity_key, array_agg(e.idempotency_key ORDER BY outbox.position_of(e)) FILTER (WHERE e.destination = 'shop'),
+       array_agg(e.idempotency_key ORDER BY outbox.position_of(e)) FILTER (WHERE e.destination = 'archive')
   FROM outbox.job e
  GROUP BY e.entity_key
 """
 ENDED = "SELECT every(ended_at IS NOT NULL) FROM outbox.replay"
-JOBS_OF = "SELECT array_agg(id) FROM outbox.job WHERE destination = %s"
+JOBS_OF = "SELECT array_agg(outbox.position_of(job)) FROM outbox.job WHERE destination = %s"
 
 #: When something began and ended, on the monotonic clock.
 Period = tuple[float, float]
@@ -186,7 +189,10 @@ async def observed(sandbox, postgres, template, tmp_path_factory, length) -> Obs
             doomed.signal(signal.SIGKILL)
             await installation.start("three")
 
-        history = [job for (job,) in await rows(connection, HISTORY, ENTITIES, JOBS)]
+        async with connection.transaction():
+            ids = await column(connection, HISTORY, ENTITIES, JOBS)
+            await move_jobs(connection, *reversed(ids[::3]))
+        history = await column(connection, POSITIONS)
         assert len(history) == JOBS
         await until(connection, ALL_DONE)
         producer = Producer(dsn)

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import add, insert, numbers, wait_for_status
+from tests.support.moves import move_jobs
 from tests.support.queries import until, value
 from tests.support.receiver import accept, status
 
@@ -34,8 +35,8 @@ def hold_acme(receiver):
 async def test_running_job_is_repeated_between_resent_and_waiting_jobs(installation, connection, receiver):
     await enable(installation)
     name = await add(connection, "acme", receiver.url("/acme"))
-    for number in range(3):
-        await insert(connection, "acme", number, "order-1")
+    ids = {number: await insert(connection, "acme", number, "order-1") for number in (2, 1, 0)}
+    await move_jobs(connection, ids[1], ids[2])
     await installation.start()
     await until(connection, ALL_DONE)
     released = hold_acme(receiver)

@@ -1,12 +1,12 @@
--- Returns the id range of the tenant's jobs that can have been inserted at or after `since`: the ids above `after`, up
--- to `last_id`. Either is 0 if there is no such job. `older` counts the tenant's jobs below that range, up to `cap`.
+-- Returns the position range of the tenant's jobs that can have been inserted at or after `since`: above `after`,
+-- up to `last_position`. Either is 0 if there is no such job. `older` counts the tenant's ids below it, up to `cap`.
 --
 -- `created_at` cannot provide `after`, because it is the start of the producer's transaction, which may insert the job
 -- much later. But if any job was delivered before `since`, all lower ids were also assigned before `since`. The
 -- 1-minute margin allows for clock adjustments.
 --
 -- locks   none.
--- index   job_finished; job_tenant, which the row comparisons force.
+-- index   job_finished; job_tenant, which the row comparisons force; changed_position_pkey.
 WITH boundary AS MATERIALIZED (
     SELECT coalesce(max(f.id) FILTER (WHERE f.status = 'done'), 0) AS after
       FROM (SELECT j.id, j.status
@@ -16,11 +16,13 @@ WITH boundary AS MATERIALIZED (
              LIMIT %(batch_size)s) f
 )
 SELECT b.after,
-       coalesce((SELECT j.id
+       greatest((SELECT j.id
                    FROM outbox.job j
                   WHERE (j.tenant, j.id) <= (%(tenant)s::text, 9223372036854775807) AND j.tenant >= %(tenant)s::text
                   ORDER BY j.tenant DESC, j.id DESC
-                  LIMIT 1), 0) AS last_id,
+                  LIMIT 1),
+                (SELECT m.position FROM outbox.changed_position m ORDER BY m.position DESC LIMIT 1),
+                0) AS last_position,
        (SELECT count(*)
           FROM (SELECT
                   FROM outbox.job j

@@ -3,7 +3,8 @@
 -- them, the caller passes their `ids` and a `batch_size` of 0 instead.
 --
 -- A stop handles an entity as a whole, so a job is omitted if the job before it in its lane is also being resent. That
--- keeps later batches from counting the entity again.
+-- keeps later batches from counting the entity again. Id order is enough for this, except that a new job that has moved
+-- does not separate the resent jobs around its id.
 --
 -- Returns one row: the `ids` and `entity_keys`, and the cursor for the next batch, which is null at the end.
 --
@@ -29,7 +30,7 @@ found AS MATERIALIZED (
                      AND (SELECT (SELECT true FROM outbox.delivery d WHERE d.job_id = h.id AND h.status <> 'dead' LIMIT 1)
                             FROM outbox.job h
                            WHERE h.holds_lane AND h.entity_key IS NOT NULL AND h.destination = ANY (ARRAY[b.destination])
-                             AND h.entity_key = b.entity_key AND h.id < b.id
+                             AND h.entity_key = b.entity_key AND h.id < b.id AND (h.redrive OR h.relay_sequence IS NULL)
                            ORDER BY h.destination DESC, h.entity_key DESC, h.id DESC
                            LIMIT 1) IS NULL END
      ORDER BY b.id
