@@ -22,8 +22,9 @@ from tests.support.pgpool import pgpool
 from tests.support.pooler import pgbouncer
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
-from tests.support.queries import RESET_SQL, Connection
+from tests.support.queries import Connection
 from tests.support.receiver import Receiver
+from tests.support.reset import Resetter
 from tests.support.template_cache import FOLDER_VARIABLE, cache_templates
 
 #: The order in which test directories run. Slow tests run first, so that the workers finish at about the same time. The
@@ -104,7 +105,9 @@ def postgres(request: pytest.FixtureRequest, sandbox: Sandbox) -> Iterator[Postg
     """
     is_stress = all(STRESS in item.path.parents for item in request.session.items)
     options = OPTIONS if is_stress else OPTIONS | NO_AUTOVACUUM_RUNS
-    with Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True, collation=COLLATION) as postgres:
+    with Postgres(
+        sandbox, binaries=binaries(MAJOR), options=options, tcp=True, collation=COLLATION, quick_sessions=not is_stress
+    ) as postgres:
         yield postgres
 
 
@@ -139,11 +142,17 @@ def _pooler(sandbox: Sandbox, migrated: str) -> Iterator[str | None]:
         yield dsn
 
 
+@pytest.fixture(scope="session")
+async def resetter() -> AsyncIterator[Resetter]:
+    """Empties a database that exists until the session ends."""
+    async with Resetter() as resetter:
+        yield resetter
+
+
 @pytest.fixture
-async def database(migrated: str) -> str:
+async def database(migrated: str, resetter: Resetter) -> str:
     """The DSN of a migrated database without jobs, attempts or destinations."""
-    async with await psycopg.AsyncConnection.connect(migrated, autocommit=True) as connection:
-        await connection.execute(RESET_SQL)
+    await resetter.empty(migrated)
     return migrated
 
 

@@ -61,6 +61,8 @@ class Postgres:
         self.port = port or 5432
         #: Settings for `postgres -c`.
         self.options: dict[str, str] = {}
+        #: Additional environment variables for PostgreSQL's programs.
+        self.environment: dict[str, str] = {}
         #: The data directory.
         self.data_dir = sandbox.path / "postgres"
         self._sandbox = sandbox
@@ -145,6 +147,7 @@ class Postgres:
             "LC_ALL": "C",
             "TZ": "UTC",
             "PATH": os.environ.get("PATH", ""),
+            **self.environment,
         }
         argv = [str(self.binaries / program), *arguments]
         return self._sandbox.start(argv, log=self._log, env=environment, as_nobody=True, stop_signal=stop_signal)

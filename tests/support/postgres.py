@@ -15,12 +15,20 @@ from tests.support.cache import CACHE, ensure_cached
 from tests.support.ports import free_port
 from tests.support.queries import SMALL_IDS_SQL
 
+# A new session spends much of its CPU time on page faults and dynamic linking. These variables make glibc back the heap
+# with transparent huge pages, and resolve all symbols before the server forks.
+_QUICK_SESSION_VARIABLES = {
+    "GLIBC_TUNABLES": f"glibc.malloc.hugetlb=1:glibc.malloc.top_pad={16 * 2**20}",
+    "LD_BIND_NOW": "1",
+}
+
 
 class Postgres(postgres.Postgres):
     """Extends the demo's cluster with `binaries` of another version and `options` for `postgres -c`.
 
     With `tcp`, the server also listens on a free port of 127.0.0.1. New databases use the ICU locale `collation`, or
-    bytewise ordering by default.
+    bytewise ordering by default. `quick_sessions` saves CPU time in each new session but uses more memory, so
+    benchmarks and stress tests leave it off.
     """
 
     def __init__(
@@ -31,9 +39,13 @@ class Postgres(postgres.Postgres):
         options: Mapping[str, str] | None = None,
         tcp: bool = False,
         collation: str | None = None,
+        quick_sessions: bool = False,
     ) -> None:
         super().__init__(sandbox, port=free_port() if tcp else None)
         self.binaries = binaries or self.binaries
+        if quick_sessions:
+            self.environment |= _QUICK_SESSION_VARIABLES
+            self.options["shared_preload_libraries"] = "plpgsql"
         self.options.update(options or {})
         self.collation = collation
 

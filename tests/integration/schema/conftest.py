@@ -7,8 +7,7 @@ import psycopg
 import pytest
 from psycopg import sql
 
-from relay.local.sandbox import Sandbox
-from tests.support.environment import MAJOR, OPTIONS
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.queries import Connection
@@ -61,7 +60,10 @@ def copy(postgres: Postgres, template: str, _numbers: Iterator[int]) -> str:
 
 @pytest.fixture(scope="module")
 def _other_cluster() -> Iterator[Postgres]:
-    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+    with (
+        new_sandbox() as sandbox,
+        Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True, quick_sessions=True) as postgres,
+    ):
         yield postgres
 
 

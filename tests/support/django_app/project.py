@@ -49,7 +49,10 @@ _CREATE_ORDER = """migrations.CreateModel("Order", [
 
 @pytest.fixture(scope="module")
 def _cluster() -> Iterator[Postgres]:
-    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as cluster:
+    with (
+        new_sandbox() as sandbox,
+        Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True, quick_sessions=True) as cluster,
+    ):
         yield cluster
 
 

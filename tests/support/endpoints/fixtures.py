@@ -1,7 +1,6 @@
 """Fixtures for endpoint tests: a database with endpoints enabled, no replica, and the tenants acme and globex."""
 
 import dataclasses
-import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -15,14 +14,13 @@ from relay.operator.endpoints.catalog import sync_catalog
 from tests.support.endpoints.installation import KEY, OTHER_KEY, SECTION
 from tests.support.endpoints.policy import POLICY
 from tests.support.installation import Installation
-from tests.support.queries import RESET_SQL
+from tests.support.reset import Resetter
 
 
 @pytest.fixture
-async def database(with_indexes: str) -> str:
+async def database(with_indexes: str, resetter: Resetter) -> str:
     """An emptied database that has the endpoint indexes and the topic catalog."""
-    async with await psycopg.AsyncConnection.connect(with_indexes, autocommit=True) as connection:
-        await connection.execute(re.sub(rb"DROP INDEX.*", b"", RESET_SQL))
+    await resetter.empty(with_indexes, keep_indexes=True)
     async with Database(with_indexes, name="test", pool_size=1) as connections:
         await sync_catalog(connections, POLICY, generation=0, actor="test")
     return with_indexes

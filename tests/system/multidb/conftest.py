@@ -14,6 +14,9 @@ from tests.system.sleep.sleepers import proxy, sleepers  # noqa: F401 - fixtures
 async def dedicated_server(template):
     """A dedicated server with `max_connections = 100`, and a migrated database named like the `template` fixture."""
     options = {**OPTIONS, "max_connections": "100", "superuser_reserved_connections": "0"}
-    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True) as postgres:
+    with (
+        new_sandbox() as sandbox,
+        Postgres(sandbox, binaries=binaries(MAJOR), options=options, tcp=True, quick_sessions=True) as postgres,
+    ):
         await migrate(postgres.create_database(template))
         yield postgres
