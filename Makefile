@@ -84,10 +84,11 @@ test: $(READY) ## run the core tests, like plain `pytest` (ARGS=tests/integratio
 test-slow: $(READY) ## run the slower integration and system tests (.ci/with lists the Debian packages they need)
 	@$(BIN)/pytest -n $(WORKERS) -m 'not core and not long and not timed' $(if $(PATHS),,$(SUITES)) $(ARGS)
 
-# The two halves of test-slow, which .ci/run starts together.
+# The two halves of test-slow, which .ci/run runs side by side.
 test-system: SUITES := tests/system
 test-integration: SUITES := $(filter-out tests/system,$(SUITES))
-test-system test-integration: WORKERS = 3
+# Three workers suffice, because test-integration is still running when test-system ends.
+test-system: WORKERS = 3
 test-system test-integration: test-slow
 
 lint: $(READY) ## check style, types, imports and migrations, and verify that generated files are up to date

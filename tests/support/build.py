@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.cache import ensure_cached
 from tests.support.repository import ROOT
 
 
@@ -24,6 +25,10 @@ def build(sources: Path, folder: Path) -> Distributions:
     argv = [sys.executable, "-m", "hatchling", "build", "-d", str(folder)]
     done = subprocess.run(argv, cwd=sources, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+    return _found_in(folder)
+
+
+def _found_in(folder: Path) -> Distributions:
     return Distributions(next(folder.glob("*.whl")), next(folder.glob("*.tar.gz")))
 
 
@@ -34,5 +39,8 @@ def unpack(built: Distributions, folder: Path) -> Path:
 
 
 @pytest.fixture(scope="session")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Distributions:
-    return build(ROOT, tmp_path_factory.mktemp("dist"))
+def built(tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Distributions:
+    """The working tree's distributions, which the workers of a test run build once and share."""
+    own = tmp_path_factory.getbasetemp()
+    of_run = own if worker_id == "master" else own.parent
+    return _found_in(ensure_cached(of_run / "dist", lambda folder: build(ROOT, folder)))

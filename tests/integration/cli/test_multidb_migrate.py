@@ -7,10 +7,9 @@ import psycopg
 import pytest
 from psycopg.conninfo import make_conninfo
 
-from relay.local.sandbox import Sandbox
 from tests.integration.cli.running import Result
 from tests.integration.cli.shards import Shards, query, shards
-from tests.support.environment import MAJOR, OPTIONS
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.proxies.tcp import TcpProxy
@@ -35,7 +34,7 @@ async def migrate_together(shards: Shards, server: str) -> Result:
 
 
 async def test_migrate_succeeds_when_databases_on_one_server_create_the_same_roles_concurrently(shards: Shards) -> None:
-    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
         dsns = {name: postgres.create_database(name) for name in ("north", "south")}
         shards.configure_endpoints(dsns)
         first = await migrate_together(shards, postgres.dsn())

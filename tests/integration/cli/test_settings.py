@@ -11,11 +11,10 @@ from psycopg.conninfo import make_conninfo
 from psycopg.rows import TupleRow
 
 from relay.database.connection.pool import Database
-from relay.local.sandbox import Sandbox
 from tests.integration.cli.running import SECRETS, Relay, Result
 from tests.support.engine.jobs import claim, dead, done, settled_ids
 from tests.support.engine.store import Store
-from tests.support.environment import MAJOR, OPTIONS
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.queries import SMALL_IDS_SQL
@@ -56,7 +55,7 @@ SETTINGS = """
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Postgres]:
     """A cluster whose log is not checked for errors."""
-    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
         yield postgres
 
 

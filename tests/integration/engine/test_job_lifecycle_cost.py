@@ -16,12 +16,12 @@ from benchmarks.kit.side_runner import OPTIONS, SideRunner, instrumented_postgre
 from benchmarks.kit.sides import ONE_JOB_PER_LANE, RELAY, SLOTS, Side
 from benchmarks.ours import INSERT_BY_TOPIC
 from relay.database.connection.pool import Database
-from relay.local.sandbox import Sandbox
 from relay.maintenance.deletion import prune_jobs
 from relay.model.claim import ClaimRange
 from tests.support.baseline import BASELINE
 from tests.support.engine.jobs import LEASE_S, done
 from tests.support.engine.store import Store
+from tests.support.environment import new_sandbox
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +82,7 @@ async def measure_lifecycle(stage: SideRunner, *, keep_done: bool = True) -> Lif
 @pytest.fixture(scope="module")
 def new_stage() -> Iterator[Callable[[Side], SideRunner]]:
     options = OPTIONS | {"fsync": "off", "autovacuum": "off", "full_page_writes": "off"}
-    with Sandbox() as sandbox, instrumented_postgres(sandbox, options=options) as postgres:
+    with new_sandbox() as sandbox, instrumented_postgres(sandbox, options=options) as postgres:
         yield lambda side: SideRunner(sandbox, postgres, side)
 
 

@@ -18,7 +18,7 @@ from relay.model.destination import Destination
 from relay.rules.requests.headers import build_headers
 from relay.rules.requests.signing import secret_bytes
 from tests.support.databases import connected
-from tests.support.environment import OPTIONS
+from tests.support.environment import OPTIONS, new_sandbox
 from tests.support.installation import SECRET, Installation
 from tests.support.markdown import snippet
 from tests.support.ports import free_port, wait_for_port
@@ -123,7 +123,7 @@ async def check(
 
 async def check_backlog_and_restart(program: Program, installation: Installation, connection: Connection) -> None:
     """Checks that a receiver handles a backlog from two default replicas, and survives a restart of its database."""
-    with Sandbox() as sandbox, Postgres(sandbox, options={**OPTIONS, "max_connections": "40"}, tcp=True) as server:
+    with new_sandbox() as sandbox, Postgres(sandbox, options={**OPTIONS, "max_connections": "40"}, tcp=True) as server:
         dsn = server.create_database("shop")
         async with connected(dsn) as shop:
             await shop.execute(snippet("docs/receive/README.md", "tables").encode())

@@ -12,6 +12,7 @@ from pathlib import Path
 import psycopg
 
 from relay.local.sandbox import Sandbox
+from tests.support.environment import new_sandbox
 from tests.support.markdown import ROOT, snippet
 from tests.support.ports import free_port
 from tests.support.postgres import Postgres
@@ -82,7 +83,10 @@ class Shop:
 @contextlib.contextmanager
 def shop(folder: Path) -> Iterator[Shop]:
     """Yields the unmigrated project with its roles and files, on a separate cluster because roles are cluster-wide."""
-    with Sandbox() as sandbox, Postgres(sandbox, options={"fsync": "off"}, tcp=True, quick_sessions=True) as postgres:
+    with (
+        new_sandbox() as sandbox,
+        Postgres(sandbox, options={"fsync": "off"}, tcp=True, quick_sessions=True) as postgres,
+    ):
         ports = {5432: postgres.port, **{port: free_port() for port in (443, 8000, 8080, 8081)}}
         environment = {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

@@ -18,8 +18,7 @@ from relay.database.connection.pool import Database, Transaction
 from relay.database.schema.migrate import compare_schema_version, migrate
 from relay.database.schema.problems import catalog_problems, raise_on_fatal_problems
 from relay.database.statements import SQL
-from relay.local.sandbox import Sandbox
-from tests.support.environment import MAJOR, OPTIONS
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.markdown import ROOT, blocks, inline_code, snippet, table, text
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
@@ -186,8 +185,8 @@ def server_pair() -> Iterator[tuple[Postgres, Postgres]]:
     """Two PostgreSQL servers. The first (old) server has `wal_level = logical`."""
     old = {**OPTIONS, "wal_level": "logical"}
     with (
-        Sandbox() as here,
-        Sandbox() as there,
+        new_sandbox() as here,
+        new_sandbox() as there,
         Postgres(here, binaries=binaries(MAJOR), options=old, tcp=True) as blue,
         Postgres(there, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as green,
     ):

@@ -20,7 +20,7 @@ from relay.local.sandbox import NOBODY, Sandbox, is_root
 from relay.operator.check.configuration import check_configuration
 from relay.operator.check.database import check_database
 from relay.operator.check_result import CheckResult
-from tests.support.environment import OPTIONS
+from tests.support.environment import OPTIONS, new_sandbox
 from tests.support.installation import Installation
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
@@ -103,7 +103,7 @@ def restrict_access(connection: psycopg.Connection) -> None:
 @pytest.fixture(scope="module")
 async def secured(files: Path) -> AsyncIterator[Secured]:
     """A PostgreSQL server with TLS and a migrated database."""
-    with Sandbox() as sandbox:
+    with new_sandbox() as sandbox:
         tls = {"ssl": "on", "ssl_ca_file": "ca.pem", "ssl_cert_file": "server.pem", "ssl_key_file": "server.key"}
         for name in ("ca.pem", "server/server.pem", "server/server.key"):
             copy = sandbox.path / Path(name).name

@@ -25,6 +25,7 @@ from benchmarks.kit.sides import ONE_JOB_PER_LANE, SLOTS
 from relay.config.sections import DatabaseSection
 from relay.local.sandbox import Sandbox
 from tests.support.baseline import BASELINE
+from tests.support.environment import new_sandbox
 from tests.support.installation import Installation
 from tests.support.receiver import Arrival, Receiver
 from tests.support.waiting import eventually
@@ -80,7 +81,7 @@ class Cost:
 @pytest.fixture(scope="module")
 def stage() -> Iterator[SideRunner]:
     """A PostgreSQL server that counts statements, with the backlog already inserted."""
-    with Sandbox() as sandbox, instrumented_postgres(sandbox, options=OPTIONS | {"fsync": "off"}) as postgres:
+    with new_sandbox() as sandbox, instrumented_postgres(sandbox, options=OPTIONS | {"fsync": "off"}) as postgres:
         stage = SideRunner(sandbox, postgres, ONE_JOB_PER_LANE)
         with stage.connect() as connection:
             # Insert extra jobs, so that no measured wave reaches the end of the backlog.

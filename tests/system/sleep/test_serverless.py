@@ -2,10 +2,9 @@
 
 import pytest
 
-from relay.local.sandbox import Sandbox
 from tests.support.configuration import SINGLE
 from tests.support.databases import run
-from tests.support.environment import MAJOR, OPTIONS
+from tests.support.environment import MAJOR, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.proxies.counting import ServerlessProxy
@@ -17,7 +16,7 @@ CONNECT_TIMEOUT_S = 2
 
 @pytest.fixture(scope="module")
 def dedicated_server():
-    with Sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
+    with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries(MAJOR), options=OPTIONS, tcp=True) as postgres:
         yield postgres
 
 
