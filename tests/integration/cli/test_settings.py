@@ -201,6 +201,8 @@ async def test_no_function_is_resolved_through_the_search_path(
     for verb in (["migrate"], ["migrate", "--check"], ["sync"], ["check", "--schema"], ["status"]):
         await run(*verb)
     with psycopg.connect(dsn, autocommit=True) as connection:
-        connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')")
-    await run("job", "show", "1")
-    await run("job", "cancel", "1")
+        [(job,)] = connection.execute(
+            "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}') RETURNING id"
+        )
+    await run("job", "show", str(job))
+    await run("job", "cancel", str(job))
