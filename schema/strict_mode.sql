@@ -148,8 +148,8 @@ DECLARE
     is_encoded boolean;
 BEGIN
     -- One check at commit is enough for a transaction, so later jobs matter only if their payload is a string.
-    IF NEW.created_at < now()
-       OR (current_setting('outbox.strict_queued', true) = 'on' AND json_typeof(NEW.payload) IS DISTINCT FROM 'string') THEN
+    IF NEW.created_at < now() OR (current_setting('outbox.strict_queued', true) = 'on'
+                                  AND json_typeof(NEW.payload) IS DISTINCT FROM 'string') THEN
         RETURN NULL;
     END IF;
     -- Only names are matched, because the rest of the text depends on lc_messages. SQL functions appear unqualified.

@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      8f5f78bf7e40
+-- functions:      5ffd75360573
 
 
 -- Positions; see schema/positions.sql

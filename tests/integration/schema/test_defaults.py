@@ -29,6 +29,7 @@ CHOSEN = {
     "failure_kind": "rejected",
     "not_before": "2222-02-02",
     "uncompressed_bytes": "1",
+    "relay_sequence": "1",
 }
 WITH_ID = "INSERT INTO outbox.job (id, topic, payload) OVERRIDING SYSTEM VALUE VALUES (%s, 'x', '{}')"
 

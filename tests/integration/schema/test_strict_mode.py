@@ -10,6 +10,7 @@ import pytest
 from psycopg import AsyncConnection, errors
 
 from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
 from relay.local.sandbox import Sandbox
 from tests.support.markdown import snippet
 from tests.support.pooler import pgbouncer
@@ -245,6 +246,19 @@ async def test_documented_statements_insert_a_job_alone(owner: Connection) -> No
     for name in ("on", "skip"):
         await owner.execute(snippet("docs/produce/strict-mode.md", name).encode())
     assert await column(owner, "SELECT DISTINCT topic FROM outbox.job") == ["report.requested"]
+
+
+async def test_upgrade_replaces_the_statement_trigger_of_the_mode(new_database: str) -> None:
+    await migrate(new_database, load_migrations()[:89])
+    async with connected(new_database) as owner:
+        await owner.execute(
+            b"INSERT INTO outbox.current_strict_mode (mode) VALUES ('error');"
+            b"CREATE TRIGGER job_strict_mode AFTER INSERT ON outbox.job REFERENCING NEW TABLE AS inserted"
+            b" FOR EACH STATEMENT EXECUTE FUNCTION outbox.strict_check_insert()"
+        )
+        await migrate(new_database)
+        with pytest.raises(errors.CheckViolation, match="payload_encoded_twice"):
+            await owner.execute(TWICE.encode())
 
 
 async def test_schema_only_dump_leaves_the_mode_off_until_it_is_set_again(
