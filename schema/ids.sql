@@ -86,29 +86,6 @@ $$;
 
 COMMENT ON FUNCTION outbox.ensure_fresh_ids IS 'Advances the job id sequence if this database may have lost jobs.';
 
--- Advances the job id sequence if necessary, and returns whether the sequence is safe. A failure is only a warning,
--- because losing the application's transaction is worse than reusing an id. The stamp then stays out of date, so the
--- next statement tries again. The remaining rows of this statement do not, because each could wait for the lock.
-CREATE FUNCTION outbox.try_fresh_ids() RETURNS boolean
-    LANGUAGE plpgsql
-    SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    IF current_setting('outbox.advance_failed_at', true) = statement_timestamp()::text THEN
-        RETURN false;
-    END IF;
-    IF NOT outbox.has_fresh_ids('outbox.job') THEN
-        PERFORM outbox.ensure_fresh_ids();
-    END IF;
-    RETURN true;
-EXCEPTION WHEN OTHERS THEN
-    RAISE WARNING 'outbox: could not advance job ids after a restart, restore or failover: %', SQLERRM
-        USING HINT = 'The next INSERT tries again. If this warning repeats, run `relay check --schema`.';
-    PERFORM set_config('outbox.advance_failed_at', statement_timestamp()::text, true);
-    RETURN false;
-END
-$$;
-
 
 -- Logical replication
 
