@@ -15,6 +15,7 @@ from tests.support.engine.plan import Mode, Planner, Statistics, buffers
 from tests.support.environment import NO_AUTOVACUUM_RUNS, OPTIONS, new_sandbox
 from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
+from tests.support.queries import SMALL_IDS_SQL
 
 pytestmark = pytest.mark.needs("postgresql-15")
 
@@ -42,6 +43,7 @@ async def planners():
     with new_sandbox() as sandbox, Postgres(sandbox, binaries=binaries("15"), options=options) as postgres:
         small = postgres.create_database("small")
         await migrate(small)
+        await run(small, SMALL_IDS_SQL.decode())
         await run(small, "INSERT INTO outbox.destination (name) VALUES ('billing')")
         large = postgres.create_database("large", template="small")
         await run(small, _BACKLOG, 2_000)
