@@ -114,7 +114,7 @@ BEGIN
 
     SELECT m.job_id AS id, m.position INTO other
       FROM outbox.changed_position m
-     WHERE m.entity_hash BETWEEN hash AND hash AND m.position > after
+     WHERE m.entity_hash = ANY (ARRAY[hash]) AND m.position > after
        AND m.position < coalesce(best.position, 9223372036854775807)
        AND (SELECT j.holds_lane AND j.relay_sequence = m.position AND j.destination = destination
                    AND j.entity_key = entity_key
@@ -130,7 +130,7 @@ BEGIN
     IF best.first_id < position THEN
         SELECT j.id INTO other
           FROM outbox.job j
-         WHERE j.holds_lane AND j.destination = destination AND j.entity_key BETWEEN entity_key AND entity_key
+         WHERE j.holds_lane AND j.destination = ANY (ARRAY[destination]) AND j.entity_key = entity_key
            AND j.id > best.first_id AND j.id < next_in_lane.position AND j.relay_sequence IS NULL
          ORDER BY j.destination, j.entity_key, j.id
          LIMIT 1;

@@ -4,7 +4,7 @@
 -- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      5ffd75360573
+-- functions:      995ee7352ee5
 
 
 -- Positions; see schema/positions.sql

@@ -10,6 +10,7 @@ CALLS = {
     "schedule": "'order.reminder', 'o1', 'epoch', '{}'",
     "unschedule": "'order.reminder', 'o1'",
     "longest_wait_s": "",
+    "position_of": "NULL::outbox.job",
     "add_endpoint": "'acme', 'https://acme.example/hooks'",
     "change_endpoint": "'acme', (SELECT min(e.name) FROM outbox.endpoint e), description => 'changed'",
     "delete_endpoint": "'acme', 'ep.none'",
