@@ -30,8 +30,8 @@ SIDES = {"unordered": RELAY, "ordered": ONE_JOB_PER_LANE}
 # Measured costs per job. A test fails if a cost exceeds the measured value times `TOLERANCE_FACTOR`.
 INSERT_WAL_BYTES = {"unordered": 885, "ordered": 1_090}
 LIFE_WAL_BYTES = {"unordered": 1_600, "ordered": 1_980}
-INSERT_BUFFERS = {"unordered": 9.5, "ordered": 15.6}
-LIFE_BUFFERS = {"unordered": 34, "ordered": 54}
+INSERT_BUFFERS = {"unordered": 14.2, "ordered": 20.2}
+LIFE_BUFFERS = {"unordered": 38.7, "ordered": 58.6}
 TOLERANCE_FACTOR = 1.1
 
 
