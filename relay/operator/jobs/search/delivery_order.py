@@ -9,7 +9,7 @@ from dataclasses import replace
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.operator.jobs.search.cursor import Batch, Order, Position
-from relay.operator.jobs.search.plan import Scan
+from relay.operator.jobs.search.plan import STRAGGLERS, Scan
 
 _ORDERS = frozenset({Order.NEWEST, Order.OLDEST, Order.DESTINATION})
 
@@ -21,6 +21,9 @@ async def in_delivery_order(database: Database, scans: list[Scan]) -> list[Scan]
         return scans
     if not await _read_moved(database, selection.entity_key, after=0, descending=False, batch_size=1):
         return scans
+    if scans[-1].part == STRAGGLERS:
+        # Scan without the boundary, because a job that has moved past it would be listed last.
+        scans = [replace(scans[0], after=None)]
     return [replace(scan, by_position=scan.order in _ORDERS) for scan in scans]
 
 

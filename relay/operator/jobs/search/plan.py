@@ -10,6 +10,8 @@ from relay.model.delivery import MAX_ID
 from relay.operator.jobs.search.cursor import Cursor, CursorMismatchError, Order, Position
 from relay.operator.jobs.search.query import JobQuery
 
+#: The label of the scan that covers the ids on the other side of `Facts.boundary_id`.
+STRAGGLERS = "stragglers"
 _QUEUED = frozenset({"pending", "blocked", "waiting", "unrouted"})
 _UNFINISHED = _QUEUED | {"running"}
 
@@ -180,7 +182,7 @@ def _plan_by_id(query: JobQuery, order: Order, facts: Facts) -> list[Scan]:
     stragglers = _scan_by_id(query, Order.OLDEST if order is Order.NEWEST else Order.NEWEST, facts)
     return [
         replace(main, after=Position(before_boundary)),
-        replace(stragglers, after=Position(facts.boundary_id), part="stragglers"),
+        replace(stragglers, after=Position(facts.boundary_id), part=STRAGGLERS),
     ]
 
 
