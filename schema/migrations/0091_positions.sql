@@ -1,7 +1,8 @@
 -- Separates a job's position from its id, and keeps the outbox from surprising the application's transactions.
 --
 -- why:            replicas must be able to read positions one release before producers start to write them
--- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.order_check and outbox.renumbering, briefly
+-- locks:          ACCESS EXCLUSIVE on outbox.job, outbox.routing_failure, outbox.order_check and outbox.renumbering,
+--                 briefly
 -- old replicas:   may run
 -- transaction:    one
 -- functions:      995ee7352ee5
@@ -78,6 +79,8 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
 -- Routing and backfills by position; see schema/insert.sql and schema/backfill.sql
 
 ALTER TABLE outbox.routing_failure ADD COLUMN moved_to bigint;
+-- The table is usually empty.
+-- squawk-ignore require-concurrent-index-creation
 CREATE INDEX routing_failure_order ON outbox.routing_failure (coalesce(moved_to, job_id));
 GRANT UPDATE ON outbox.routing_failure TO outbox_relay;
 
@@ -90,6 +93,7 @@ GRANT EXECUTE ON FUNCTION outbox.ids_by_position TO outbox_relay;
 -- The insert trigger; see schema/insert.sql
 
 DROP TRIGGER job_check_id_stamp ON outbox.job;
+-- squawk-ignore ban-drop-function
 DROP FUNCTION outbox.check_id_stamp();
 
 CREATE FUNCTION outbox.try_fresh_ids() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
