@@ -193,15 +193,26 @@ BEGIN
         scanned := scanned + 1;
     END LOOP;
     is_far := scanned = 32;
-    IF is_far THEN
-        SELECT s.position INTO cached
-          FROM outbox.lane_start s
-         WHERE s.destination = destination AND s.entity_hash = hashtextextended(entity_key, 0);
-        job := outbox.next_in_lane(destination, entity_key, CASE WHEN cached <= position THEN cached ELSE first_id END - 1);
-        IF job.position < position THEN
-            id := job.id;
-            position := job.position;
-        END IF;
+    IF NOT is_far THEN
+        RETURN;
+    END IF;
+    SELECT s.position INTO cached
+      FROM outbox.lane_start s
+     WHERE s.destination = destination AND s.entity_hash = hashtextextended(entity_key, 0);
+    IF cached <= position THEN
+        job := outbox.next_in_lane(destination, entity_key, cached - 1);
+    ELSE
+        SELECT m.pair[2] AS id, m.pair[1] AS position INTO job
+          FROM (SELECT min(ARRAY[k.position, k.id]) AS pair
+                  FROM (SELECT j.id, outbox.position_of(j) AS position
+                          FROM outbox.job j
+                         WHERE j.holds_lane AND j.destination = ANY (ARRAY[destination]) AND j.entity_key = entity_key
+                           AND j.id >= first_id AND j.id < first_in_lane.position
+                         ORDER BY j.destination, j.entity_key, j.id) k) m;
+    END IF;
+    IF job.position < position THEN
+        id := job.id;
+        position := job.position;
     END IF;
 END
 $$;
@@ -211,6 +222,8 @@ CREATE FUNCTION outbox.advance_lane(destination text, entity_key text, first_id 
     LANGUAGE plpgsql STRICT
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off
+    SET enable_sort = off
+    SET plan_cache_mode = force_generic_plan
     SET jit = off
 AS $$
 #variable_conflict use_variable
@@ -223,6 +236,18 @@ BEGIN
     PERFORM FROM outbox.lane_start s WHERE s.destination = destination AND s.entity_hash = hash FOR UPDATE;
     is_cached := FOUND;
     holder := outbox.first_in_lane(destination, entity_key, first_id);
+    IF holder.is_far AND NOT is_cached THEN
+        -- Lookups from the cache rely on outbox.changed_position, which a partial restore can leave incomplete.
+        PERFORM FROM outbox.job j
+          WHERE j.holds_lane AND j.destination = ANY (ARRAY[destination]) AND j.entity_key = entity_key
+            AND j.relay_sequence IS NOT NULL
+            AND (SELECT m.job_id FROM outbox.changed_position m WHERE m.position = j.relay_sequence) IS NULL
+          ORDER BY j.destination, j.entity_key, j.id
+          LIMIT 1;
+        IF FOUND THEN
+            RETURN holder.id;
+        END IF;
+    END IF;
     IF holder.is_far THEN
         INSERT INTO outbox.lane_start (destination, entity_hash, position) VALUES (destination, hash, holder.position)
             ON CONFLICT ON CONSTRAINT lane_start_pkey DO UPDATE SET position = excluded.position;

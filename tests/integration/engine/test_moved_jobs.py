@@ -53,6 +53,13 @@ async def test_lane_is_delivered_in_the_order_of_positions(store, jobs, seed):
     assert await jobs.value("SELECT count(*) FROM outbox.lane_start") == 0
 
 
+async def test_lane_stays_in_order_after_a_restore_without_the_table_of_moved_jobs(store, jobs):
+    second, first = await jobs.add_many(MANY, "e"), await jobs.add_many(MANY, "e")
+    await move_jobs(jobs.connection, *first, *second)
+    await jobs.connection.execute("DELETE FROM outbox.changed_position")
+    assert await deliver(store) == [*first, *second]
+
+
 async def test_redriven_job_precedes_many_moved_jobs(store, jobs, connections):
     *moved, first = await jobs.add_many(MANY + 1, "e")
     await move_jobs(jobs.connection, *moved)
