@@ -133,6 +133,9 @@ def required_locks(migrations: Sequence[Migration]) -> tuple[set[str], set[str]]
     # A producer's INSERT into outbox.job reads these tables, so outbox.job must be locked first.
     if exclusive & {"destination", "endpoint"}:
         tables.add("job")
+    # An open transaction can keep running its cached functions, while later ones already run their replacements.
+    if any(migration.version > LAST_VERSION_WITH_BODIES for migration in migrations):
+        tables.add("job")
     if any(migration.oldest_release for migration in migrations):
         tables.add("replica")
     return tables, exclusive

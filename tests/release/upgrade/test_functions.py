@@ -92,6 +92,20 @@ async def test_upgrade_replaces_the_functions_of_existing_captures(next_release,
     assert "-- next" in await value(connection, "SELECT pg_get_functiondef('outbox_capture.truncated'::regproc)")
 
 
+@pytest.mark.parametrize("upgrade", [with_the_command, with_the_script])
+async def test_functions_are_not_replaced_during_a_producers_transaction(
+    next_release, new_database, connection, upgrade
+):
+    after = await value(connection, VERSION)
+    waiting = "SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'outbox.job'::regclass AND NOT granted)"
+    async with connection.transaction():
+        await insert_with_priority_1(connection)
+        upgrading = asyncio.create_task(upgrade(next_release, new_database, after))
+        await until(connection, waiting)
+        assert await value(connection, VERSION) == after
+    await upgrading
+
+
 async def test_older_release_does_not_put_its_functions_back(next_release, new_database):
     await with_the_command(next_release, new_database, None)
     assert await migrate(new_database) == []
