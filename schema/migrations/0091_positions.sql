@@ -5,7 +5,7 @@
 --                 briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      995ee7352ee5
+-- functions:      b96367544b05
 
 
 -- Positions; see schema/positions.sql

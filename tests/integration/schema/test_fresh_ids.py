@@ -335,11 +335,12 @@ async def test_explicit_id_is_kept_in_the_transaction_of_the_first_insert(connec
 async def test_first_job_gets_a_new_id_although_the_owners_orm_sets_its_times(connection: Connection) -> None:
     clock_id = await simulate_restart(connection)
     times = dict.fromkeys(("created_at", "run_at"), await value(connection, "SELECT now()"))
-    assert await insert(connection, destination=None, **times) > clock_id
+    assert await insert(connection, **times) > clock_id
 
 
-async def test_restored_job_keeps_the_id_that_its_session_drew_last(connection: Connection) -> None:
-    job_id = await insert(connection)
+@pytest.mark.parametrize("columns", [{"destination": None}, {"created_at": "2020-01-01", "run_at": "2020-01-01"}])
+async def test_restored_job_keeps_the_id_that_its_session_drew_last(connection: Connection, columns) -> None:
+    job_id = await insert(connection, **columns)
     await connection.execute("CREATE TEMPORARY TABLE saved AS TABLE outbox.job; TRUNCATE outbox.job")
     await connection.execute("INSERT INTO outbox.job OVERRIDING SYSTEM VALUE TABLE saved")
     assert await column(connection, "SELECT id FROM outbox.job") == [job_id]

@@ -65,7 +65,8 @@ async def test_readme_insert_produces_the_request_shown_in_the_receiver_guide(
     assert arrived.line == line
     assert arrived.body == body.encode()
     assert [name for name, _ in arrived.headers] == [name for name, _ in shown]
-    fresh = {"Host", "Idempotency-Key", "webhook-id", "webhook-timestamp", "webhook-signature"}
+    fresh = {"Host", "Idempotency-Key", "webhook-id", "webhook-timestamp", "webhook-signature", "Relay-Sequence"}
+    assert dict(arrived.headers)["Relay-Sequence"] == str(job.id)
     assert [each for each in arrived.headers if each[0] not in fresh] == [
         each for each in shown if each[0] not in fresh
     ]
