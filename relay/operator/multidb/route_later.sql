@@ -12,7 +12,7 @@ WITH scanned AS MATERIALIZED (
 ),
 queued AS (
     INSERT INTO outbox.routing_failure (job_id, entity_key)
-    SELECT s.id, (SELECT j.entity_key FROM outbox.job j WHERE j.id = s.id)
+    SELECT s.id, s.entity_key
       FROM scanned s
      WHERE s.id IS NOT NULL
      ORDER BY s.position

@@ -41,7 +41,9 @@ def _on_jobs() -> re.Pattern[str]:
 def _paths() -> dict[str, str]:
     pattern = _on_jobs()
     files = [each for each in _PACKAGE.rglob("*.sql") if pattern.search(_code(each.read_text()))]
-    files += _PACKAGE.rglob("resend_start.sql")  # only its fragment names the tables
+    # Only the fragments of these statements name the tables.
+    for name in ("resend_start", "replay_due", "route_later", "lane_first_jobs"):
+        files += _PACKAGE.rglob(f"{name}.sql")
     return {
         each.relative_to(_PACKAGE).with_suffix("").as_posix(): each.stem for each in files if each.stem not in FRAGMENTS
     }
