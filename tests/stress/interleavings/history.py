@@ -86,8 +86,6 @@ class History:
             await self._begin_scenario()
             steps = self.rng.randint(0, 8)
         else:
-            for _ in range(self.rng.randint(2, 4)):
-                await self._insert_now()
             await self._begin_with_moved_jobs()
             steps = self.rng.randint(12, 30)
         for step in range(steps):
@@ -255,10 +253,10 @@ class History:
             )
 
     async def _begin_with_moved_jobs(self) -> None:
-        """Commits up to three jobs that have moved behind a job with a higher id."""
-        for _ in range(self.rng.randint(0, 3)):
-            await self._insert(self._actors.producers[0], self._lanes[0])
-        await self._insert(self._actors.control, self._lanes[0])
+        """Commits a few jobs, of which about half have moved. Longer lanes would rarely show a stranded job."""
+        for _ in range(self.rng.randint(2, 4)):
+            connection = self.rng.choice([self._actors.producers[0], self._actors.control])
+            await self._insert(connection, self.rng.choice(self._lanes))
         await self._actors.producers[0].execute(MOVE_OWN_SQL)
         await self._actors.producers[0].commit()
 
