@@ -13,7 +13,7 @@ from tests.stress.chaos.incidents import STEADY
 from tests.stress.chaos.liveness import ExpectedJob, Journal, Pause, StatusSnapshot
 
 _LAST_JOB = b"SELECT pg_sequence_last_value(pg_get_serial_sequence('outbox.job', 'id'))"
-_JOBS = b"SELECT id FROM outbox.job WHERE destination = %s AND status = %s ORDER BY id"
+_JOBS = b"SELECT id, outbox.position_of(job) FROM outbox.job WHERE destination = %s AND status = %s ORDER BY id"
 _REPLAY = ("--since=1h", "--yes", "--rate=1000")
 
 
@@ -68,23 +68,26 @@ class Operators:
 
     async def redrive(self, member: AppDatabase, destination: str) -> None:
         """Redrives a flaky destination's dead letters. Each job must be attempted again, but need not succeed."""
-        if ids := [id_ for (id_,) in await member.rows(_JOBS, destination, "dead")]:
-            await self._sends(member, destination, ids, ("dead", "redrive", "--force", "--yes", *map(str, ids)))
+        if jobs := dict(await member.rows(_JOBS, destination, "dead")):
+            arguments = ("dead", "redrive", "--force", "--yes", *map(str, jobs))
+            await self._sends(member, destination, [*jobs.values()], arguments)
 
     async def replay(self, member: AppDatabase, destination: str) -> None:
         """Replays delivered jobs: all of them for the steady destination, and at most 30 for a flaky destination."""
         if destination != STEADY:
             await self.command(member, "replay", f"--destination={destination}", "--limit=30", "--force", *_REPLAY)
             return
-        ids = [id_ for (id_,) in await member.rows(_JOBS, destination, "done")]
-        await self._sends(member, destination, ids, ("replay", f"--destination={destination}", *_REPLAY))
+        positions = [position for _, position in await member.rows(_JOBS, destination, "done")]
+        await self._sends(member, destination, positions, ("replay", f"--destination={destination}", *_REPLAY))
 
-    async def _sends(self, member: AppDatabase, destination: str, ids: list[int], arguments: tuple[str, ...]) -> None:
+    async def _sends(
+        self, member: AppDatabase, destination: str, positions: list[int], arguments: tuple[str, ...]
+    ) -> None:
         began_s = time.monotonic()
         if await self.command(member, *arguments):
             bound_s = member.canaries.bound_s if destination == STEADY else math.inf
             details = (time.monotonic(), bound_s, " ".join(arguments[:2]), began_s)
-            self._journal.expected += [ExpectedJob(member.name, destination, id_, *details) for id_ in ids]
+            self._journal.expected += [ExpectedJob(member.name, destination, each, *details) for each in positions]
 
     def reload(self) -> None:
         """Gives the steady destination a new URL."""
