@@ -94,8 +94,9 @@ async def test_events_arrive_in_commit_order_wherever_the_insert_is(
         accepted = [each for each in receiver.arrivals if each.status == 204 and json.loads(each.body) in events]
         assert [json.loads(each.body) for each in accepted] == events, order
         assert [each.sequence for each in accepted] == sorted(each.sequence for each in accepted)
+    assert {*itertools.chain(*returned)} == {*await column(connection, "SELECT id FROM outbox.job")}
     # Otherwise, no transaction was overtaken, and the run has shown nothing.
-    assert {*itertools.chain(*returned)} != {*await column(connection, "SELECT id FROM outbox.job")}
+    assert await value(connection, "SELECT count(relay_sequence) FROM outbox.job")
 
 
 @modes("single", "endpoint", "several", "run")

@@ -173,9 +173,8 @@ def psycopg(*jobs: Job | Schedule | Unschedule) -> tuple[LiteralString, list[obj
     """Returns the arguments for `execute` of a sync or async psycopg connection or cursor.
 
     The statement returns one row per argument, in order. A job is stored as one `outbox.job` row per subscribed
-    destination, and the result is the id of the first of those rows. The id can change at commit, so refer to a job by
-    its idempotency key. For a timer, the result is the return value of `outbox.schedule` or `outbox.unschedule`.
-    Raises TypeError unless all arguments are of the same class.
+    destination, and the result is the id of the first of those rows. For a timer, the result is the return value of
+    `outbox.schedule` or `outbox.unschedule`. Raises TypeError unless all arguments are of the same class.
     """
     statement, parameters = _build_statement(jobs, "%s::{kind}")
     return statement, list(parameters.values())

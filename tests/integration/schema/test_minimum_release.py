@@ -15,7 +15,7 @@ from tests.support.schema.rows import connected
 
 BEFORE = 76
 # The last schema version before each of these migrations, and a release that the migration rejects.
-GUARDS = pytest.mark.parametrize(("before", "release"), [(BEFORE, "1.9.3"), (89, "1.20.0")])
+GUARDS = pytest.mark.parametrize(("before", "release"), [(BEFORE, "1.9.3"), (89, "1.20.0"), (91, "1.21.0")])
 REPLICA = """INSERT INTO outbox.replica (name, version, started_at, seen_at, destinations)
              VALUES ('one', %s, now(), now() + %s::interval, '{}')"""
 VISIT = """INSERT INTO outbox.visit (seen_by, version, seen_at, every_s, destinations, endpoints)
@@ -23,7 +23,7 @@ VISIT = """INSERT INTO outbox.visit (seen_by, version, seen_at, every_s, destina
 # A replica records the previous visitor like this.
 EARLIER_VISIT = """
 INSERT INTO outbox.visit (seen_by, version, every_s, destinations, endpoints, findings)
-VALUES ('two', '1.21.0', 600, '{}', false, jsonb_build_object('one', jsonb_build_object(
+VALUES ('two', '1.22.0', 600, '{}', false, jsonb_build_object('one', jsonb_build_object(
             'name', 'one', 'version', %s::text, 'until', extract(epoch FROM now() + %s::interval) + 1230)))
 """
 
@@ -68,7 +68,7 @@ async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_da
     assert await migrate(new_database)
 
 
-@pytest.mark.parametrize(("before", "supported"), [(BEFORE, "1.20.0"), (89, "1.21.0")])
+@pytest.mark.parametrize(("before", "supported"), [(BEFORE, "1.20.0"), (89, "1.21.0"), (91, "1.22.0")])
 async def test_migration_accepts_supported_replicas_and_expired_records(new_database, owner, before, supported):
     for name, version, seen in [
         ("killed", "1.19.1", "-16 s"),

@@ -11,6 +11,7 @@ from psycopg import AsyncConnection
 
 from tests.stress.chaos.database_tags import database_tag
 from tests.support.history import rules
+from tests.support.moves import MOVE_OWN_SQL
 
 LOCKED_ENTITIES = [f"locked-{n}" for n in range(30)]
 UNLOCKED_ENTITIES = [f"loose-{n}" for n in range(8)]
@@ -67,6 +68,8 @@ class Producer:
         await self._insert(connection)
         # Delay some commits, so that job ids and commits can be in different orders.
         await asyncio.sleep(rng.choice((0.0, 0.0, 0.005, 0.02, 0.3)))
+        if rng.random() < 0.2:
+            await connection.execute(MOVE_OWN_SQL)
         if rng.random() < 0.07:
             await connection.rollback()
             self.rolled_back += 1

@@ -36,7 +36,7 @@ BEGIN
 END
 $$;
 
-CREATE TRIGGER zz_note_move AFTER UPDATE OF id, relay_sequence ON outbox.job
+CREATE TRIGGER zz_note_move AFTER UPDATE OF relay_sequence ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION shop.renumber();
 
 CREATE ROLE shop LOGIN IN ROLE outbox_producer;

@@ -65,15 +65,15 @@ CREATE TRIGGER zz_record_update AFTER UPDATE ON outbox.job
 CREATE TRIGGER zz_record_delete AFTER DELETE ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION chaos.record();
 
--- A job that was overtaken changes before its transaction commits, so no other session has seen the old values.
+-- A job that was overtaken moves before its transaction commits, so no other session has seen its old position.
 CREATE FUNCTION chaos.renumber() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
-    UPDATE chaos.history h SET job_id = NEW.id, position = outbox.position_of(NEW) WHERE h.job_id = OLD.id;
+    UPDATE chaos.history h SET position = NEW.relay_sequence WHERE h.job_id = NEW.id;
     RETURN NULL;
 END
 $$;
 
-CREATE TRIGGER zz_record_move AFTER UPDATE OF id, relay_sequence ON outbox.job
+CREATE TRIGGER zz_record_move AFTER UPDATE OF relay_sequence ON outbox.job
     FOR EACH ROW EXECUTE FUNCTION chaos.renumber();
 
 -- Receivers know a job by its position.

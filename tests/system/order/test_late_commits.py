@@ -8,7 +8,7 @@ from tests.support.engine.lane import deliver
 from tests.support.engine.store import Store
 
 INSERT = "INSERT INTO outbox.job (destination, topic, entity_key, payload) VALUES ('a', 't', 'e', '{}') RETURNING id"
-# At this level, a transaction cannot see that it was overtaken, so its jobs get no new ids at commit.
+# At this level, a transaction cannot see that it was overtaken, so its jobs do not move at commit.
 KEEPS_IDS = IsolationLevel.REPEATABLE_READ
 
 

@@ -28,8 +28,6 @@ def enqueue(
 ) -> int:
     """Inserts a job in the current transaction of the database `using` (default: "default"), and returns the job id.
 
-    The id can change at commit. To refer to the job later, pass an `idempotency_key` and store that.
-
     A `str` payload is JSON text, and is sent unchanged. Other payloads are serialized with `DjangoJSONEncoder`.
     `columns` are the remaining fields of `outbox_producer.Job`, such as `tenant` and `run_at`. If USE_TZ is false,
     a naive `run_at` or `expires_at` is interpreted in TIME_ZONE.

@@ -32,7 +32,8 @@ BEGIN
     IF names IS NOT NULL THEN
         RAISE EXCEPTION USING ERRCODE = 'object_in_use', MESSAGE =
             'replicas older than release ' || oldest || '.0 are using this database: ' || names
-            || '; stop them, and migrate again. If they have already stopped, wait ' || wait_s
+            || '; stop them, and migrate again, or avoid downtime by upgrading one minor release at a time. If they have '
+            || 'already stopped, wait ' || wait_s
             || ' s for their records to expire'
             || CASE WHEN only_visits THEN ', or run: DELETE FROM outbox.visit WHERE true' ELSE '' END;
     END IF;
