@@ -11,3 +11,5 @@
 UPDATE outbox.migration SET old_replicas_may_run = false WHERE version = 91;
 
 COMMENT ON TABLE outbox.renumbering IS 'Always empty. Its deferred triggers give overtaken jobs new positions.';
+COMMENT ON FUNCTION outbox.move_jobs IS
+    'Gives jobs of a destination new positions, in order with the copies of its backfill.';

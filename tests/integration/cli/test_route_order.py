@@ -178,10 +178,9 @@ async def test_job_follows_the_copy_of_an_older_job_at_its_first_subscriber(
     if in_steps:
         await relay("route", "--topic", "order.paid")
     assert (await relay("route")).code == 0
-    lane = "SELECT payload::text, id FROM outbox.job WHERE destination = 'two' AND status = 'pending' ORDER BY id"
-    [(first, _), (second, copy)] = await rows(connection, lane)
-    assert (first, second) == ("1", "2")
-    assert await column(connection, "SELECT superseded_by FROM outbox.job WHERE id = %s", later) == [copy]
+    lane = "SELECT payload::text, id FROM outbox.job j WHERE destination = 'two' ORDER BY outbox.position_of(j)"
+    [(first, _), second] = await rows(connection, lane)
+    assert (first, second) == ("1", ("2", later))
 
 
 async def add_two(connection: Connection, rng: random.Random, number: int) -> None:

@@ -351,7 +351,8 @@ CASES = {
     "copies_scan": given("copies_scan", MERGE),
     "erased_events": given("erased_events", {**MERGE, "after": 0}),
     "merge_history": given("merge_history", {"destination": "new", "source": "plain"}),
-    "merge_move": given("merge_move", {**MERGE, "before": 2**62}),
+    # With the statistics of a nearly empty table, the statement reads 100 more pages, whatever the table's size.
+    "merge_move": given("merge_move", {**MERGE, "before": 2**62}, extra=120),
     "merge_undo": given("merge_undo", MERGE),
     "incident_only_events": given(
         "incident_only_events",

@@ -155,32 +155,26 @@ async def test_out_of_order_merge_requires_force_and_marks_the_late_jobs_as_redr
     ended = await merging.run(force=True)
     assert (ended.copied, ended.late) == (3, 2)
     assert await merging.deliver() == {"e": ["e1!", "e2!", "e4"], "f": ["f1", "f2"]}
-    # The delivered job was also given a new id, so a replay would use the same order as the source.
+    # The delivered job was also moved, so a replay would use the same order as the source.
     assert await merging.is_complete()
 
 
-async def test_job_renumbered_by_a_merge_keeps_its_state_and_attempts(merging: Merging) -> None:
+async def test_job_moved_by_a_merge_keeps_its_id_and_state(merging: Merging) -> None:
     jobs, store = merging.jobs, merging.store
     await merging.insert("e1", "f1")
     await merging.sync()
     await merging.insert("e2", "e3", "f2", "f3")
     dies, fails = await claim(store, merging.name)
     await store.settle([dead(dies, blocks=True), retry(fails)])
-    await jobs.connection.execute("INSERT INTO outbox.delivery VALUES (%s, now(), 1)", (fails.id,))
-    await jobs.connection.execute("INSERT INTO outbox.response VALUES (%s, now(), 'ok')", (fails.id,))
     await jobs.change(fails.id, "redrive = true")
     before = await jobs.row(fails.id)
     await merging.run(force=True)
 
-    moved = await jobs.value("SELECT job_id FROM outbox.operation WHERE detail -> 'old_id' = to_jsonb(%s)", fails.id)
-    after = await jobs.row(moved)
-    assert {name for name in before if before[name] != after[name]} == {"id", "created_at"}
-    assert await jobs.value("SELECT count(*) FROM outbox.attempt WHERE job_id = %s", moved) == 1
-    assert await jobs.value("SELECT array_agg(job_id) FROM outbox.delivery") == [moved]
-    assert await jobs.value("SELECT array_agg(job_id) FROM outbox.response") == [moved]
-    await jobs.change(moved, "redrive = false")
+    after = await jobs.row(fails.id)
+    assert {name for name in before if before[name] != after[name]} == {"relay_sequence"}
+    await jobs.change(fails.id, "redrive = false")
     assert await merging.deliver() == {"e": ["e1!"], "f": ["f1!"]}
-    await jobs.change(moved, "run_at = now()")
+    await jobs.change(fails.id, "run_at = now()")
     assert await merging.deliver() == {"f": ["f2", "f3"]}
     assert await jobs.stranded() == []
 

@@ -1,6 +1,6 @@
--- Renumbers one batch of the destination's existing jobs during a backfill merge. Consumes the last `batch_size` rows
--- of outbox.backfill_job below the position `before`, and gives a job its new id if it must follow a copied job of the
--- same entity. Returns the lowest position consumed, or null if no rows remain. A batch ends early after 32 MB of payloads.
+-- Moves one batch of the destination's existing jobs during a backfill merge. Consumes the last `batch_size` rows of
+-- outbox.backfill_job below the position `before`, and gives a job its new position if it must follow a copied job of
+-- the same entity. Returns the lowest position consumed, or null if no rows remain.
 --
 -- Jobs are moved from last to first. This keeps the destination's own jobs in order after every batch, and ensures
 -- that a blocked job never becomes the first job of its lane (the entity's queue).
@@ -17,11 +17,11 @@ WITH scanned AS MATERIALIZED (
      LIMIT %(batch_size)s
 ),
 evaluated AS MATERIALIZED (
-    SELECT s.job_id, s.position, behind.bytes
+    SELECT s.job_id, behind.moves
       FROM scanned s
       JOIN outbox.backfill b ON b.destination = %(destination)s
       LEFT JOIN LATERAL (
-           SELECT coalesce(outbox.content_bytes(j.payload, j.body, j.uncompressed_bytes), 0) AS bytes
+           SELECT true AS moves
              FROM outbox.job j
             CROSS JOIN LATERAL (
                   SELECT k.destination, k.entity_key, k.id
@@ -36,13 +36,8 @@ evaluated AS MATERIALIZED (
             LIMIT 1
            ) behind ON true
 ),
-taken AS MATERIALIZED (
-    SELECT c.job_id, c.position, c.bytes IS NOT NULL AS moves
-      FROM (SELECT j.*, sum(j.bytes) OVER (ORDER BY j.position DESC) AS bytes_so_far FROM evaluated j) c
-     WHERE coalesce(c.bytes_so_far, 0) < 32000000
-),
 deleted AS (
-    DELETE FROM outbox.backfill_job n WHERE n.job_id = ANY (ARRAY(SELECT t.position FROM taken t))
+    DELETE FROM outbox.backfill_job n WHERE n.job_id = ANY (ARRAY(SELECT s.position FROM scanned s))
 )
-SELECT (SELECT min(t.position) FROM taken t),
-       outbox.move_jobs(%(destination)s, ARRAY(SELECT t.job_id FROM taken t WHERE t.moves), %(actor)s)
+SELECT (SELECT min(s.position) FROM scanned s),
+       outbox.move_jobs(%(destination)s, ARRAY(SELECT e.job_id FROM evaluated e WHERE e.moves), %(actor)s)

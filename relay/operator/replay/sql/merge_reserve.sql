@@ -1,5 +1,5 @@
--- Reserves ids for the jobs that a backfill merge copies or renumbers, and starts its `copy` phase. started_at is reset
--- because those jobs use it as their insertion time, which must be consistent with id order.
+-- Reserves ids for the jobs that a backfill merge copies or moves, and starts its `copy` phase. started_at is reset
+-- because the copies use it as their insertion time, which must be consistent with id order.
 --
 -- locks   the backfill's row; the advisory lock of outbox.reserve_ids, until commit.
 -- index   backfill_pkey.
