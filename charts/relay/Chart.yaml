@@ -2,8 +2,8 @@ apiVersion: v2
 name: relay
 description: Transactional outbox for PostgreSQL that delivers webhooks with signatures, retries and per-entity ordering
 type: application
-version: 1.22.0
-appVersion: "1.22.0"
+version: 1.23.0
+appVersion: "1.23.0"
 kubeVersion: ">=1.27.0-0"
 keywords: [outbox, postgresql, transactional-outbox, webhooks]
 maintainers:

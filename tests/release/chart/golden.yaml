@@ -7,8 +7,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
 data:
   relay.yaml: "database:\n  dsn:\n    file: /run/relay/secrets/relay-database/dsn\ndestinations:\n  billing:\n    secrets:\n\
     \    - file: /run/relay/secrets/relay-billing/new\n    topics:\n    - order.*\n    url: https://billing.example/hooks\n\
@@ -23,8 +23,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
@@ -43,8 +43,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     outbox-relay/replica-count: '2'
 spec:
@@ -68,7 +68,7 @@ spec:
         app.kubernetes.io/instance: relay
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: relay
-        app.kubernetes.io/version: 1.22.0
+        app.kubernetes.io/version: 1.23.0
       annotations:
         checksum/config: 9703c02604efcb3e73f30f6f3fdb64a3f1022270b5d86e124de0acb1bde16539
     spec:
@@ -120,7 +120,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
       - name: relay
-        image: outbox-relay:1.22.0
+        image: outbox-relay:1.23.0
         imagePullPolicy: IfNotPresent
         args:
         - run
@@ -185,8 +185,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
@@ -202,7 +202,7 @@ spec:
         app.kubernetes.io/instance: relay
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: relay
-        app.kubernetes.io/version: 1.22.0
+        app.kubernetes.io/version: 1.23.0
     spec:
       restartPolicy: Never
       serviceAccountName: relay
@@ -230,7 +230,7 @@ spec:
               name: relay-database
       containers:
       - name: served
-        image: outbox-relay:1.22.0
+        image: outbox-relay:1.23.0
         imagePullPolicy: IfNotPresent
         args:
         - check-served
@@ -275,8 +275,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
@@ -292,7 +292,7 @@ spec:
         app.kubernetes.io/instance: relay
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: relay
-        app.kubernetes.io/version: 1.22.0
+        app.kubernetes.io/version: 1.23.0
     spec:
       restartPolicy: Never
       serviceAccountName: relay-setup
@@ -320,7 +320,7 @@ spec:
               name: relay-database
       containers:
       - name: migrate
-        image: outbox-relay:1.22.0
+        image: outbox-relay:1.23.0
         imagePullPolicy: IfNotPresent
         args:
         - migrate
@@ -361,8 +361,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
@@ -378,7 +378,7 @@ spec:
         app.kubernetes.io/instance: relay
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: relay
-        app.kubernetes.io/version: 1.22.0
+        app.kubernetes.io/version: 1.23.0
     spec:
       restartPolicy: Never
       serviceAccountName: relay-setup
@@ -411,7 +411,7 @@ spec:
               name: relay-database
       containers:
       - name: sync
-        image: outbox-relay:1.22.0
+        image: outbox-relay:1.23.0
         imagePullPolicy: IfNotPresent
         args:
         - sync
@@ -453,8 +453,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -491,7 +491,7 @@ spec:
           name: relay-database
   containers:
   - name: check
-    image: outbox-relay:1.22.0
+    image: outbox-relay:1.23.0
     imagePullPolicy: IfNotPresent
     args:
     - check
@@ -532,8 +532,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -553,8 +553,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
 spec:
   type: ClusterIP
   selector:
@@ -573,8 +573,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   name: relay
   namespace: outbox
 automountServiceAccountToken: false
@@ -588,8 +588,8 @@ metadata:
     app.kubernetes.io/instance: relay
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: relay
-    app.kubernetes.io/version: 1.22.0
-    helm.sh/chart: relay-1.22.0
+    app.kubernetes.io/version: 1.23.0
+    helm.sh/chart: relay-1.23.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
