@@ -5,7 +5,7 @@
 -- old replicas:   may run
 -- oldest release: 1.22
 -- transaction:    one
--- functions:      000000000000
+-- functions:      0144430f3b9f
 
 -- A release does not start if it finds this flag on a migration that it does not know.
 UPDATE outbox.migration SET old_replicas_may_run = false WHERE version = 91;
