@@ -38,7 +38,7 @@ RELEASES = {
     "559fca45": 76,
     "da09622d": 79,
     "67ce5f06": 89,
-    "7cf05b3e": 91,
+    "5483e03a": 91,
 }
 #: The only release whose replicas can keep running during an upgrade.
 PREVIOUS = list(RELEASES)[-1]
