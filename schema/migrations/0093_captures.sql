@@ -1,0 +1,7 @@
+-- Records each capture outside its triggers, so that a capture that disappears can be reported and restored.
+--
+-- why:            a migration that rebuilds a table drops its triggers, and nothing showed that the capture had existed
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
+-- old replicas:   may run
+-- transaction:    one
+-- functions:      0144430f3b9f
