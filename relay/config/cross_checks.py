@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from relay.config import captures
 from relay.config.destinations import Defaults, DestinationSettings, Request, RequestEntry, Retry
 from relay.config.dsn import contains_secret
 from relay.config.endpoints.section import EndpointSignature, EndpointsSection
@@ -36,6 +37,7 @@ def find_conflicts(settings: Settings) -> Iterator[KeyProblem]:
             yield KeyProblem(("database", "password"), text, ("database", key))
     yield from _check_database_identity(settings)
     yield from databases.find_problems(settings.database, settings.databases)
+    yield from captures.find_problems(settings.captures)
     for path, section in _defaults_and_destinations(settings):
         yield from _check_inheritable_keys(section, path)
         if settings.databases.is_present:

@@ -7,6 +7,7 @@ from typing import Any, Self
 from pydantic import Field, PrivateAttr, model_validator
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
+from relay.config.captures import CaptureSettings, CaptureTopic
 from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints.section import EndpointsSection
 from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem
@@ -31,6 +32,7 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
+from relay.model.captures import DeclaredCapture
 from relay.model.endpoints import PREFIX, EndpointPolicy
 from relay.model.multidb import WakeAddress
 from relay.model.portal import PortalPolicy
@@ -63,6 +65,7 @@ class Settings(BaseSettings):
     log: LogSection = LogSection()
     defaults: Defaults = Defaults()
     destinations: dict[Name, DestinationSettings] = Field(default={})
+    captures: dict[CaptureTopic, CaptureSettings] = Field(default={})
     endpoints: EndpointsSection = EndpointsSection()
     portal: PortalSection = PortalSection()
     _origin: ConfigOrigin = PrivateAttr(default_factory=ConfigOrigin)
@@ -125,6 +128,10 @@ class Settings(BaseSettings):
         """
         destinations, _ = self._resolve_destinations()
         return destinations
+
+    def declared_captures(self) -> tuple[DeclaredCapture, ...]:
+        """Returns the captures of the `captures` section, in the order of the file."""
+        return tuple(section.resolve(topic) for topic, section in self.captures.items())
 
     def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
         """Loads each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.

@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
+from relay.text.table_names import TableName
+
 #: The destination of jobs for captured rows with an unusable key or tenant. No replica delivers to it. The name must
 #: match schema/capture.sql.
 ERROR_DESTINATION = "capture-fault"
@@ -28,6 +30,19 @@ ProblemKind = Literal[
     "snapshot_unfinished",
     "omitted",
 ]
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredCapture:
+    """The arguments of `outbox.capture`, as the `captures` section declares them. `columns` is None for `all`."""
+
+    table: TableName
+    topic: str
+    columns: tuple[str, ...] | None
+    changed: tuple[str, ...] | None = None
+    tenant: str | None = None
+    shape: str = "change"
+    as_text: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,6 +43,7 @@ _KINDS: Mapping[str, Schema] = {
     "JSON Schema or {file: PATH}": {"type": ["object", "null"]},
     "JSON with fields": {"type": ["object", "array", "string", "number", "boolean"]},
     "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
+    "list of columns, `all`": {"anyOf": [{"const": "all"}, {"type": "array", "minItems": 1, "items": _TEXT}]},
     "response check": {"type": ["object", "null"]},
     "any, public, list of networks": {
         "anyOf": [{"enum": ["any", "public"]}, {"type": "array", "minItems": 1, "items": _TEXT}]

@@ -36,7 +36,7 @@ reads `relay.yaml` in the working directory, if that file exists.
 ## Environment variables
 
 Environment variables override the configuration file. A variable replaces the setting's entire value, and an empty
-variable is treated as unset. Use JSON for lists and mappings. Destinations can be defined only in the file.
+variable is treated as unset. Use JSON for lists and mappings. Destinations and captures have no variables.
 
 An unknown variable that starts with `RELAY_` is an error, unless the configuration file references it or Kubernetes
 sets it for a Service.
@@ -184,7 +184,7 @@ def reference() -> str:
     sections = schema["$defs"]
     parts = [_INTRODUCTION]
     described: dict[str, str] = {}
-    for name in dict.fromkeys(["destinations", "defaults", *schema["properties"]]):
+    for name in dict.fromkeys(["destinations", "defaults", "captures", *schema["properties"]]):
         about = schema["properties"][name]
         if name == "destinations":
             inherited = sections["Defaults"]["properties"]
@@ -193,6 +193,10 @@ def reference() -> str:
             names = "NAME is 1 to 63 characters from `a-z 0-9 _ -` and starts with a letter or digit.\n\n"
             rows = _rows({**section, "properties": own}, sections, "", "")
             parts.append(f"## `destinations.NAME`\n\n{section['description']}\n{names}{_table(rows, '', described)}")
+        elif name == "captures":
+            section = sections["CaptureSettings"]
+            rows = _rows(section, sections, "", "")
+            parts.append(f"## `captures.NAME`\n\n{section['description']}\n\n{_table(rows, name, described)}")
         else:
             section = sections[about["$ref"].rpartition("/")[2]]
             rows = _rows(section, sections, f"RELAY_{name.upper()}_", "")

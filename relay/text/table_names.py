@@ -1,0 +1,42 @@
+"""Parses and formats table names in SQL syntax, such as `shop.orders` or `"Order"`, without a database."""
+
+import re
+from dataclasses import dataclass
+from typing import Self
+
+_IDENTIFIER = r'"(?:[^"\0]|"")+"|[A-Za-z_\x80-\U0010ffff][A-Za-z0-9_$\x80-\U0010ffff]*'
+_TABLE = re.compile(rf"(?:({_IDENTIFIER})\.)?({_IDENTIFIER})")
+#: PostgreSQL truncates longer names.
+MAX_NAME_BYTES = 63
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class TableName:
+    """A table's schema and name, as the system catalog stores them. `str` gives the text that `regclass` accepts."""
+
+    schema: str
+    name: str
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Returns the table that `text` names. The default schema is `public`. Raises ValueError."""
+        if not (match := _TABLE.fullmatch(text)):
+            raise ValueError("""expected a table name in SQL syntax, such as shop.orders or '"Order Lines"'""")
+        return cls(_unquote(match[1] or "public"), _unquote(match[2]))
+
+    def __str__(self) -> str:
+        return f"{_quote(self.schema)}.{_quote(self.name)}"
+
+
+def _unquote(identifier: str) -> str:
+    if identifier.startswith('"'):
+        name = identifier[1:-1].replace('""', '"')
+    else:  # PostgreSQL folds only ASCII letters
+        name = re.sub(r"[A-Z]+", lambda match: match[0].lower(), identifier)
+    if len(name.encode()) > MAX_NAME_BYTES:
+        raise ValueError(f"a PostgreSQL name has at most {MAX_NAME_BYTES} bytes")
+    return name
+
+
+def _quote(name: str) -> str:
+    return name if re.fullmatch(r"[a-z_][a-z0-9_]*", name) else '"' + name.replace('"', '""') + '"'

@@ -1,0 +1,60 @@
+"""The `captures` section."""
+
+import pytest
+
+from relay.model.captures import DeclaredCapture
+from relay.text.table_names import TableName
+
+
+def test_every_option_of_a_capture_is_loaded(loaded):
+    settings = loaded("""
+        captures:
+          shop.order:
+            {table: shop.orders, columns: [id, total], changed: [total], tenant: org, shape: row, as_text: [id]}
+    """)
+    assert settings.declared_captures() == (
+        DeclaredCapture(TableName("shop", "orders"), "shop.order", ("id", "total"), ("total",), "org", "row", ("id",)),
+    )
+
+
+def test_columns_all_selects_no_list(loaded):
+    (capture,) = loaded("captures: {orders: {table: orders, columns: all}}").declared_captures()
+    assert capture == DeclaredCapture(TableName("public", "orders"), "orders", None)
+
+
+@pytest.mark.parametrize(
+    ("text", "schema", "name"),
+    [
+        ("Shop.Orders", "shop", "orders"),
+        ('"Order"', "public", "Order"),
+        ('"My Shop"."Order ""Lines"" v1.2"', "My Shop", 'Order "Lines" v1.2'),
+        ("Äpfel", "public", "Äpfel"),
+    ],
+)
+def test_a_table_name_is_read_as_in_sql(text, schema, name):
+    table = TableName.parse(text)
+    assert (table.schema, table.name) == (schema, name)
+    assert TableName.parse(str(table)) == table
+
+
+@pytest.mark.parametrize(
+    ("captures", "error"),
+    [
+        ("a: {table: t}", "captures.a.columns: not set"),
+        ("a: {table: t, columns: null}", "captures.a.columns: expected a list such as [id, status], or all"),
+        ("a: {table: t, columns: id}", "captures.a.columns: 'id': expected a list"),
+        ("a: {table: t, columns: []}", "captures.a.columns: is an empty list"),
+        ("a: {table: t, columns: [id, '']}", "captures.a.columns[1]: '': expected a column name"),
+        ("a: {table: t, columns: all, tenant: org}", "captures.a.columns: must be a list if captures.a.tenant is set"),
+        ("a: {table: t, columns: all, shape: wide}", "captures.a.shape: 'wide': must be 'change', 'row'"),
+        ("a: {table: t, columns: all, colums: [id]}", "did you mean columns?"),
+        ("a: {table: 't; --', columns: all}", "expected a table name in SQL syntax"),
+        ("a: {table: outbox.job, columns: all}", "cannot be captured"),
+        (f"a: {{table: {'t' * 64}, columns: all}}", "at most 63 bytes"),
+        ("relay.a: {table: t, columns: all}", 'whose first word is not "relay"'),
+        ("a: {table: t, columns: all}, b: {table: public.T, columns: all}", "captures.a has this table too"),
+    ],
+)
+def test_an_invalid_capture_is_rejected(refused, captures, error):
+    (line,) = refused(f"captures: {{{captures}}}")
+    assert error in line
