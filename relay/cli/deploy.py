@@ -1,6 +1,7 @@
 """The commands to run during a deployment: `relay migrate` and `relay sync`."""
 
 import functools
+from dataclasses import replace
 
 import click
 
@@ -19,6 +20,8 @@ from relay.operator.destinations.registry import (
     SyncResult,
     locked_destination_error,
 )
+from relay.operator.subscriptions.removed_topics import count_removed_topic_jobs
+from relay.rules.matching.listing import build_listing
 from relay.text.escaping import printable
 
 
@@ -170,6 +173,8 @@ async def sync(
                 drop_topics=drop_topics,
                 inherit=inherit,
             )
+            listing = build_listing(destinations, db_settings.endpoints.topics)
+            synced = replace(synced, waiting=await count_removed_topic_jobs(database, synced.unlisted, listing))
             return _report_sync(synced, await registry.served_names(), as_json=as_json)
 
     code = await run_on_all(context, settings, work, skip_unreachable=skip_unreachable, reject_empty_list=False)

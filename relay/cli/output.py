@@ -73,6 +73,7 @@ def sync_text(synced: SyncResult) -> str:
     lines += ["endpoints: updated the topic catalog and settings"] if synced.catalogue else []
     lines += [_dropped_topics_text(name, topics) for name, topics in synced.dropped.items()]
     lines += [_kept_topics_text(topics) for topics in synced.kept.values()]
+    lines += [waiting.message for waiting in synced.waiting]
     lines += [f"{name} now has on_dead: {value}" for name, value in synced.on_dead.items()]
     lines += [
         f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"

@@ -23,6 +23,7 @@ from relay.operator.destinations.reused_names import SetAside, sort_out_old_jobs
 from relay.operator.endpoints.administration import find_tenant
 from relay.operator.endpoints.catalog import CatalogChange, require_syncable, sync_catalog
 from relay.operator.status.snapshot import Forecast, Status, forecast, load_status
+from relay.operator.subscriptions.removed_topics import RemovedTopicJobs
 from relay.operator.subscriptions.store import (
     SUBSCRIPTIONS,
     StoredSubscription,
@@ -92,6 +93,13 @@ class SyncResult:
     kept: dict[str, list[str]] = field(default_factory=dict)
     #: The earlier jobs of reused names, which their new receivers do not get.
     set_aside: list[SetAside] = field(default_factory=list)
+    #: The waiting jobs of the `dropped` and `kept` topics. Only `relay sync` counts them, so that no replica waits.
+    waiting: list[RemovedTopicJobs] = field(default_factory=list)
+
+    @property
+    def unlisted(self) -> dict[str, list[str]]:
+        """The `dropped` and `kept` topics of each destination, which the configuration no longer lists."""
+        return {name: self.dropped.get(name, []) + self.kept.get(name, []) for name in self.dropped | self.kept}
 
 
 class Destinations:

@@ -106,6 +106,7 @@ async def test_single_sync_registers_1000_destinations(relay: Relay, connection:
         "dropped": {"d77": ["only.77"]},
         "on_dead": {},
         "kept": {},
+        "waiting": [],
         "set_aside": [],
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other.77', '{}'), ('every.one', '{}')")

@@ -7,6 +7,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from relay.database.connection.pool import Database
+from relay.operator.subscriptions.removed_topics import count_removed_topic_jobs
 from tests.integration.cli.jobs import DEAD, RUNNING, Insert
 from tests.integration.cli.running import Relay, configure
 from tests.support.queries import Connection, rows
@@ -34,6 +36,7 @@ async def test_configured_destinations_are_registered_once(relay: Relay, connect
         "dropped": {},
         "on_dead": {},
         "kept": {},
+        "waiting": [],
     }
 
 
@@ -92,6 +95,7 @@ async def test_removed_destination_stays_registered_until_it_is_retired(
         "dropped": {},
         "on_dead": {},
         "kept": {},
+        "waiting": [],
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
     assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]
@@ -209,6 +213,53 @@ async def test_sync_reports_each_dropped_topic_subscription(
     configure(configured, "[order.paid]", new)
     named = re.findall(r"^billing no longer subscribes to (.*?);", (await relay("sync")).out, re.MULTILINE)
     assert named == ([", ".join(dropped)] if dropped else [])
+
+
+async def insert_backlog(relay: Relay, configured: Path, connection: Connection) -> None:
+    """Gives billing 5 waiting jobs with order.created, 2 with order.paid, and 2 jobs that must not be counted."""
+    configure(configured, "[order.paid]", "[order.*]")
+    await relay("sync")
+    await connection.execute("""
+        INSERT INTO outbox.job (topic, entity_key, payload)
+        SELECT 'order.created', key, '{}' FROM unnest(ARRAY['a', 'a', 'b', NULL, NULL, 'canceled']) AS key;
+        INSERT INTO outbox.job (topic, entity_key, payload)
+        VALUES ('order.paid', 'a', '{}'), ('order.paid', NULL, '{}');
+        INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.created', 'billing', '{}')""")
+    await relay("job", "cancel", "--entity", "canceled", "--yes")
+
+
+@pytest.mark.parametrize(
+    ("topics", "counts", "message"),
+    [
+        ("[order.paid]", {"order.created": 5}, "billing has 5 waiting jobs with the topic order.created; once no"),
+        ("[]", {"order.created": 5, "order.paid": 2}, "order.created, order.paid; replicas still send these jobs"),
+    ],
+)
+async def test_sync_reports_the_waiting_jobs_of_removed_topics(
+    relay: Relay, configured: Path, connection: Connection, topics: str, counts: dict[str, int], message: str
+) -> None:
+    await insert_backlog(relay, configured, connection)
+    configure(configured, "[order.paid]", topics)
+    synced = await relay("sync")
+    assert (synced.code, message in synced.out) == (0, True), synced.out
+    await connection.execute("UPDATE outbox.destination SET topics = '{order.*}' WHERE name = 'billing'")
+    assert (await relay("sync", "--json")).json["waiting"] == [
+        {"destination": "billing", "topics": counts, "complete": True, "draining": topics == "[]"}
+    ]
+
+
+@pytest.mark.parametrize(
+    ("removed", "message"), [("order.*", "billing has 2+ waiting jobs"), ("other", "too many waiting jobs to check")]
+)
+async def test_count_of_removed_topics_says_when_it_stopped_early(
+    relay: Relay, configured: Path, connection: Connection, database: str, monkeypatch, removed: str, message: str
+) -> None:
+    await insert_backlog(relay, configured, connection)
+    monkeypatch.setattr("relay.operator.jobs.search.executor.BATCH_SIZE", 2)
+    monkeypatch.setattr("relay.operator.subscriptions.removed_topics.MAX_BATCHES", 1)
+    async with Database(database, name="relay test") as pool:
+        [counted] = await count_removed_topic_jobs(pool, {"billing": [removed]}, {"billing": ("order.paid",)})
+    assert message in counted.message
 
 
 async def test_sync_reports_a_changed_on_dead_setting(relay: Relay, connection: Connection) -> None:

@@ -63,6 +63,7 @@ CAPS = {
     },
     "operator.status.full_count": {"BATCH_SIZE": _RANGE_CAP},
     "operator.status.snapshot": {"COUNT_CAP": _PART_CAP, "MAX_LANES_SCANNED": _PART_CAP, "_SMALL_COUNT": _RANGE_CAP},
+    "operator.subscriptions.removed_topics": {"MAX_BATCHES": 1},
     "operator.timeline.entity": {"TIMERS_CAP": _PART_CAP, "NEARBY_CAP": _PART_CAP},
     "operator.timeline.loader": {"EARLIER_CAP": _PART_CAP, "OPERATIONS_CAP": _PART_CAP},
     "operator.timers": {"SCAN_SIZE": _PART_CAP},

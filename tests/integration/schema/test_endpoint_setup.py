@@ -114,6 +114,19 @@ async def test_sync_lists_the_topics_removed_from_the_catalog(installation: Inst
     assert "endpoints no longer receive user.added\n" in (await installation.command("sync")).output
 
 
+@pytest.mark.parametrize("options", [(), ("--drop-topic", "user.added")], ids=["kept", "dropped"])
+async def test_sync_counts_the_endpoint_jobs_of_a_removed_topic(
+    installation: Installation, owner: Connection, options: tuple[str, ...]
+) -> None:
+    await enable(installation, {"topics": {"order.paid": {}, "user.added": {}}})
+    await owner.execute("""
+        SELECT outbox.add_endpoint('acme', 'https://example.com/' || n) FROM generate_series(1, 2) n;
+        INSERT INTO outbox.job (tenant, topic, payload)
+        VALUES ('acme', 'user.added', '{}'), ('acme', 'order.paid', '{}')""")
+    installation.configure({}, endpoints=SECTION)
+    assert "endpoints have 2 waiting jobs with the topic user.added;" in await installation.succeed("sync", *options)
+
+
 @pytest.mark.parametrize("role", ["outbox_endpoints", "outbox_reader"])
 async def test_endpoints_and_reader_roles_can_read_endpoint_state_but_not_credentials(
     copy: str, owner: Connection, tmp_path: Path, role: str
