@@ -2,8 +2,8 @@
 --
 -- `relay migrate` installs the functions from this file. The other statements show what migrations/ builds.
 --
--- A captured table has five triggers, which are the only record of the capture's definition. They refer to columns by
--- name, because a restore changes OIDs and column numbers.
+-- A captured table has five triggers, which contain the capture's definition; capture_record.sql keeps a copy. They
+-- refer to columns by name, because a restore changes OIDs and column numbers.
 --
 --   outbox_capture_insert, _update, _delete
 --       The WHEN clause inserts the job and returns false, so no trigger event is queued. PostgreSQL evaluates the
@@ -27,7 +27,7 @@
 
 -- Creates the schema outbox_capture, or updates its functions and grants. Migrations do not create this schema, because
 -- the outbox's owner may lack CREATE on the database. A migration that changes this function must call it if the schema
--- exists.
+-- exists. The function also records the captures that have no row in outbox.capture_record.
 --
 -- The body defines these functions in outbox_capture:
 --
@@ -83,7 +83,23 @@ BEGIN
         -- A null payload stands for an empty body. `last_id` is the writer's lastval().
         CREATE TYPE outbox_capture.event AS (op text, id text, tenant text, fault boolean, payload json, last_id bigint);
         CREATE SEQUENCE outbox_capture.last_id MINVALUE -9223372036854775808 CYCLE;
+        -- Any earlier captures were removed with DROP SCHEMA outbox_capture.
+        UPDATE outbox.capture_record SET removed_at = statement_timestamp() WHERE removed_at IS NULL;
     END IF;
+
+    -- A replaced table is recorded under the name that it was captured with. A logical replication subscriber gets these
+    -- rows from its publisher, and a duplicate would stop the subscription.
+    INSERT INTO outbox.capture_record (schema_name, table_name, table_oid, owner, topic, key, columns, changed, tenant,
+                                       shape, as_text)
+    SELECT CASE c.state WHEN 'replaced' THEN outbox.capture_definition(c.tbl) #>> '{source,0}' ELSE c.schema_name END,
+           CASE c.state WHEN 'replaced' THEN outbox.capture_definition(c.tbl) #>> '{source,1}' ELSE c.table_name END,
+           t.oid, pg_get_userbyid(t.relowner), c.topic, c.key, c.columns, c.changed, c.tenant, c.shape, c.as_text
+      FROM outbox.capture_records() c
+      JOIN pg_class t ON t.oid = c.tbl
+     WHERE c.state IN ('active', 'disabled', 'replaced') AND c.key IS NOT NULL AND c.shape IS NOT NULL
+       AND NOT EXISTS (SELECT FROM outbox.capture_record r WHERE r.topic = c.topic AND r.removed_at IS NULL)
+       AND NOT EXISTS (SELECT FROM pg_subscription_rel s WHERE s.srrelid = 'outbox.job'::regclass)
+        ON CONFLICT DO NOTHING;
 
     -- Returns the events of one change: none, one, or two if the key or the tenant has changed. `op` is created,
     -- updated, deleted or snapshot. Without a second row the caller passes the first one twice, because a NULL of the
@@ -815,19 +831,20 @@ DECLARE
     unknown text;
     other regclass;
     earlier jsonb;
+    definition jsonb;
     omitted text;
     subscribers text[];
     always text[];
     statement text;
     warning text;
 BEGIN
-    SELECT c.relname, c.relkind, c.relpersistence, c.relowner, c.relispartition, n.nspname INTO relation
+    SELECT c.relname, c.relkind, c.relpersistence, c.relispartition, n.nspname INTO relation
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = tbl;
     IF NOT FOUND OR relation.relkind NOT IN ('r', 'p') OR relation.relpersistence = 't'
        OR relation.nspname IN ('outbox', 'pg_catalog') THEN
         RAISE EXCEPTION '% cannot be captured', coalesce(tbl::text, 'NULL')
             USING ERRCODE = 'wrong_object_type', HINT = 'Name a table of the application that is not temporary.';
-    ELSIF NOT pg_has_role(relation.relowner, 'USAGE') THEN
+    ELSIF NOT outbox.owns_table(tbl) THEN
         RAISE EXCEPTION 'must be owner of table %', tbl USING ERRCODE = 'insufficient_privilege';
     END IF;
     -- CREATE TRIGGER takes this lock anyway. From here on the columns stay as they are.
@@ -897,7 +914,8 @@ BEGIN
                                 'SELECT outbox.stop_capture(%L) removes the other capture.', other);
     END IF;
 
-    earlier := outbox.capture_definition(tbl);
+    -- A table that has lost its triggers still has its recorded options.
+    earlier := (SELECT to_jsonb(r) FROM outbox.capture_records() r WHERE r.tbl = capture.tbl AND r.state <> 'removed');
     subscribers := outbox.capture_subscribers(earlier ->> 'topic', earlier ->> 'tenant' IS NOT NULL);
     -- A call that sets one option resets the others, which would send excluded columns or stop the endpoints' events.
     -- The shape `key` excludes columns too.
@@ -908,7 +926,7 @@ BEGIN
         RAISE EXCEPTION 'the capture of % has subscribers, and this call would remove its option % (currently %)',
                         tbl, omitted, earlier -> omitted
             USING ERRCODE = 'invalid_parameter_value',
-                  HINT = format('Repeat the options that SELECT * FROM outbox.captures() shows. To remove one on purpose, '
+                  HINT = format('Repeat the options that `relay capture` shows. To remove one on purpose, '
                                 'run SELECT outbox.stop_capture(%L) and then outbox.capture in one transaction.', tbl);
     ELSIF (earlier ->> 'topic', earlier ->> 'shape') <> (topic, shape) AND subscribers <> '{}' THEN
         RAISE WARNING '% has one capture, so % will no longer get its events with the topic "%" and the shape %: '
@@ -916,6 +934,11 @@ BEGIN
                       tbl, array_to_string(subscribers, ', '), earlier ->> 'topic', earlier ->> 'shape'
             USING ERRCODE = '01R01';
     END IF;
+
+    definition := jsonb_build_object('topic', topic, 'source', source, 'key', key, 'columns', columns, 'changed', changed,
+                                     'tenant', tenant, 'shape', shape, 'as_text', as_text,
+                                     'partition', relation.relispartition);
+    PERFORM outbox.record_capture(tbl::oid, definition);
 
     -- CREATE OR REPLACE TRIGGER resets the mode, also on each partition.
     always := ARRAY(SELECT format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER %I', t.tgrelid::regclass, t.tgname)
@@ -925,10 +948,7 @@ BEGIN
                                         'outbox_capture_delete')
                        AND t.tgenabled = 'A');
     EXECUTE format('CREATE OR REPLACE TRIGGER outbox_capture AFTER TRUNCATE ON %s WHEN (false) '
-                   'EXECUTE FUNCTION outbox_capture.definition(%L, %L)',
-                   tbl, topic, jsonb_build_object('topic', topic, 'source', source, 'key', key, 'columns', columns,
-                                                  'changed', changed, 'tenant', tenant, 'shape', shape, 'as_text', as_text,
-                                                  'partition', relation.relispartition));
+                   'EXECUTE FUNCTION outbox_capture.definition(%L, %L)', tbl, topic, definition);
     -- OLD without .* would mean a column of that name. From PostgreSQL 15 on, a row that moves between the partitions of
     -- a table that a foreign key references has its UPDATE clause evaluated too, after those for DELETE and INSERT, with
     -- a tableoid of 0.
@@ -974,7 +994,8 @@ $$;
 
 COMMENT ON FUNCTION outbox.capture IS 'Makes a table insert a job for each change of a row. Replaces an earlier definition.';
 
--- Drops a table's capture triggers, and returns whether the table was captured.
+-- Drops a table's capture triggers and records the removal. Returns whether the table was captured, also if it has lost
+-- its triggers.
 CREATE FUNCTION outbox.stop_capture(tbl regclass) RETURNS boolean
     LANGUAGE plpgsql STRICT
     SET search_path = pg_catalog, pg_temp
@@ -982,8 +1003,18 @@ AS $$
 DECLARE
     name text;
     member regclass;
-    was_captured boolean;
+    was_captured boolean := EXISTS (SELECT
+                                      FROM outbox.capture_records() r
+                                     WHERE r.tbl = stop_capture.tbl AND r.state <> 'removed');
 BEGIN
+    IF was_captured THEN
+        IF NOT outbox.owns_table(tbl) THEN
+            RAISE EXCEPTION 'must be owner of table %', tbl USING ERRCODE = 'insufficient_privilege';
+        END IF;
+        -- Waits for a concurrent outbox.capture, and lets outbox.record_capture see which locks the caller held before.
+        EXECUTE format('LOCK TABLE ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', tbl);
+        PERFORM outbox.record_capture(tbl::oid, NULL);
+    END IF;
     FOR name IN
         SELECT t.tgname
           FROM pg_trigger t
@@ -992,7 +1023,7 @@ BEGIN
     LOOP
         EXECUTE format('DROP TRIGGER %I ON %s', name, tbl);
     END LOOP;
-    was_captured := FOUND;
+    was_captured := was_captured OR FOUND;
     -- A partition that has its own capture keeps its trigger. So does a partition with another owner, because only the
     -- owner can drop a trigger. Without a capture, the trigger does nothing.
     FOR member IN

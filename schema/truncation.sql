@@ -32,9 +32,9 @@ BEGIN
 END
 $$;
 
--- Deletes the TRUNCATE records of a captured table, which the session's role must own. `truncated_at` is the time of
--- the latest deleted record, or null. `snapshot_sent` is whether a snapshot has started and finished since then. The
--- record of a TRUNCATE that commits after this call is not deleted.
+-- Deletes the TRUNCATE records of a captured table, which the session's role must own, and clears its `missed_at` in
+-- outbox.capture_record. `truncated_at` is the time of the latest deleted record, or null. `snapshot_sent` is whether a
+-- snapshot has started and finished since both. The record of a TRUNCATE that commits after this call is not deleted.
 CREATE FUNCTION outbox.capture_dismiss(tbl regclass, OUT truncated_at timestamptz, OUT snapshot_sent boolean)
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -42,11 +42,14 @@ CREATE FUNCTION outbox.capture_dismiss(tbl regclass, OUT truncated_at timestampt
 AS $$
 DECLARE
     own_topic text := outbox.snapshot_topic(tbl);
+    missed timestamptz := (SELECT r.missed_at FROM outbox.capture_records() r WHERE r.tbl = capture_dismiss.tbl);
 BEGIN
+    UPDATE outbox.capture_record r SET missed_at = NULL WHERE r.topic = own_topic AND r.missed_at = missed;
     WITH deleted AS (DELETE FROM outbox.truncation t WHERE t.topic = own_topic RETURNING t.truncated_at)
     SELECT max(d.truncated_at) INTO truncated_at FROM deleted d;
     snapshot_sent := EXISTS (SELECT
                                FROM outbox.snapshot s
-                              WHERE s.topic = own_topic AND s.started_at > truncated_at AND s.finished_at IS NOT NULL);
+                              WHERE s.topic = own_topic AND s.started_at > greatest(truncated_at, missed)
+                                AND s.finished_at IS NOT NULL);
 END
 $$;

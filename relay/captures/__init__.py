@@ -6,6 +6,7 @@ capture code. The triggers are defined in schema/capture.sql, and snapshots in s
 | File        | Purpose                                                                         |
 |-------------|---------------------------------------------------------------------------------|
 | listing     | Lists the captured tables with their subscribers and problems                   |
+| records     | Reads each capture's recorded options and state, also without its triggers      |
 | explanation | Determines a capture's subscribers and builds its problem messages; no I/O      |
 | truncation  | Finds the destinations with stale rows after a TRUNCATE, and the remedy; no I/O |
 | sql/        | The statements that read captures and snapshots                                 |

@@ -12,6 +12,9 @@ ERROR_DESTINATION = "capture-fault"
 SHAPES = ("change", "row", "key", "supabase")
 #: The suffixes of a capture's topics, as in `order.created`.
 EVENTS = ("created", "updated", "deleted")
+#: `active`, `disabled` and `replaced` tables have their capture, although only the first sends events. A `lost` table
+#: exists without its triggers, a `gone` table does not exist, and a `removed` capture was removed on purpose.
+CaptureState = Literal["active", "disabled", "replaced", "lost", "gone", "removed"]
 ProblemKind = Literal[
     "disabled",
     "column_gone",
@@ -60,6 +63,22 @@ class CaptureDefinition:
     tenant: str | None
     shape: str
     as_text: list[str] | None
+
+
+@dataclass(frozen=True, slots=True)
+class CaptureRecord(CaptureDefinition):
+    """A capture that exists or existed, with the options that it has or last had.
+
+    `schema_name` and `table_name` are the unquoted parts of `table`. `removed_columns` are the columns that an earlier
+    definition sent, and this one does not. `missed_at` is the end of the latest period without working triggers, unless
+    it was dismissed.
+    """
+
+    schema_name: str
+    table_name: str
+    state: CaptureState
+    removed_columns: list[str]
+    missed_at: datetime | None
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,8 @@ async def record_as_applied(
     async with worker.transaction() as connection:
         for migration in migrations:
             await connection.execute(record_statement(migration))
+        # The dump also omits the rows of outbox.capture_record.
+        await connection.execute(SQL["renew_captures"])
     report(f"recorded {', '.join(m.name for m in migrations)}: schema outbox matches them")
 
 

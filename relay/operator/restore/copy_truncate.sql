@@ -1,5 +1,5 @@
--- Empties all outbox tables except the migration history, the audit log and the strict mode. Requires the table owner;
--- the replicas' role lacks the privilege.
+-- Empties all outbox tables except the migration history, the audit log, the strict mode and the records of captures,
+-- whose triggers stay. Requires the table owner; the replicas' role lacks the privilege.
 --
 -- Unlike DELETE, TRUNCATE takes constant time and leaves no old row versions in the table files. The sequences are not
 -- reset, so ids are never reused.

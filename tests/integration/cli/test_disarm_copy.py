@@ -77,7 +77,14 @@ async def test_disarm_copy_truncates_every_table_except_migration_operation_and_
     emptied = re.findall(r"outbox\.(\w+)", SQL["copy_truncate"].decode().partition("\nTRUNCATE")[2])
     always_empty = {"strict_commit", "order_check", "renumbering"}
     unused = {"replica_topics"}
-    assert tables - set(emptied) == {"migration", "operation", "current_strict_mode", *always_empty, *unused}
+    assert tables - set(emptied) == {
+        "migration",
+        "operation",
+        "current_strict_mode",
+        "capture_record",
+        *always_empty,
+        *unused,
+    }
 
 
 async def test_disarm_copy_dry_run_reports_counts_and_changes_nothing(disarm: Relay, connection: Connection) -> None:

@@ -29,6 +29,7 @@ GRANT USAGE ON SCHEMA app TO PUBLIC;
 ALTER DEFAULT PRIVILEGES FOR ROLE capture_owner IN SCHEMA app GRANT ALL ON TABLES TO capture_writer;
 ALTER DEFAULT PRIVILEGES FOR ROLE capture_owner IN SCHEMA app GRANT ALL ON SEQUENCES TO capture_writer;
 DELETE FROM outbox.job; DELETE FROM outbox.snapshot; DELETE FROM outbox.truncation;
+DELETE FROM outbox.capture_record;
 SET LOCAL ROLE capture_owner;
 CREATE TABLE app.orders (id serial PRIMARY KEY, status text, total int, account text);
 """
