@@ -67,7 +67,7 @@ async def _count(
     query = JobQuery(Selection(destination=destination), WAITING)
     search, jobs = Search(database, plan(query, Facts()), Budget(max_batches=MAX_BATCHES)), Counter[str]()
     async for ids in search.batches():
-        jobs.update({row.topic: row.jobs for row in await database.fetch("routed_topics", {"ids": ids})})
+        jobs.update({row.topic: row.jobs for row in await database.fetch("removed_topic_jobs", {"ids": ids})})
     return RemovedTopicJobs(
         destination,
         {topic: jobs[topic] for topic in sorted(jobs) if matches(removed, topic) and not matches(listed, topic)},

@@ -53,7 +53,7 @@ _PARAMETERS = {
     "resend_follow": {"ids": ["{due}"], "arrived": [True], "cap": 100, "actor": "test", "why": None},
     "load_payloads": _LEASE,
     "renew": {**_LEASE, "lease_s": 90.0},
-    "routed_topics": {"ids": ["{due}"]},
+    "removed_topic_jobs": {"ids": ["{due}"]},
     "sampled_jobs": {},
     "still_expired": {"ids": ["{due}"]},
     "store_responses": {"ids": ["{due}"], "claims": [1], "delays_s": [0.0], "bodies": [None]},

@@ -389,7 +389,7 @@ CASES = {
     "move_retired_jobs": given(
         "move_retired_jobs", {"source": "lanes", "target": "old", "actor": "ada", "batch_size": 64}, extra=WRITES
     ),
-    "routed_topics": Case("routed_topics", one_of_each),
+    "removed_topic_jobs": Case("removed_topic_jobs", one_of_each),
     "unpark": given("unpark", UNLISTED),
     "unlisted_topics": given("unlisted_topics", {}),
     "discard_waiting": Case("discard_waiting", behind_superseded, WRITES),
