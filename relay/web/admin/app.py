@@ -77,6 +77,7 @@ def mount(
         api_routes = [*ApiRouter(DatabasesApi(served)).routes(api_guard), *per_database_routes(api_routes), *api_routes]
         page_routes = [
             *databases.page_routes(served, guard, templating),
+            guard.get("/result", templating.show_result, "admin"),
             *per_database_routes(page_routes),
             *page_routes,
         ]
@@ -112,4 +113,5 @@ def _page_routes(guard: Guard, templating: Templating) -> list[Route]:
         *send_now.page_routes(guard, templating),
         *replay.page_routes(guard, templating),
         *endpoint_pages.routes(guard, templating),
+        guard.get("/result", templating.show_result, "admin"),
     ]

@@ -30,6 +30,11 @@ def set_service(service: AdminService) -> None:
     CURRENT_DATABASE.set(service.name)
 
 
+def get_service() -> AdminService | None:
+    """Returns the service of the request's database, or None if the request uses no database."""
+    return _SERVICE.get()
+
+
 def database_name() -> str:
     """Returns the name of the request's database, or "" in single-database mode or if no database is set."""
     return service.name if (service := _SERVICE.get()) else ""

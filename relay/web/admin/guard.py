@@ -6,7 +6,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from dataclasses import replace
 from typing import Self
-from urllib.parse import SplitResult, parse_qs, unquote, urlencode, urlsplit
+from urllib.parse import SplitResult, parse_qs, quote, unquote, urlencode, urlsplit
 
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
@@ -15,7 +15,7 @@ from starlette.routing import Route
 
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.invalid_text import InputFields, translate_text_errors
-from relay.errors import InvalidFieldError, NotFoundError, ProxyDownError, RelayError
+from relay.errors import DatabaseUnavailableError, InvalidFieldError, NotFoundError, ProxyDownError, RelayError
 from relay.model.destination import Role
 from relay.telemetry import event
 from relay.text.commands import scope_to_database
@@ -25,12 +25,18 @@ from relay.web.admin.service import AdminService
 from relay.web.admin.unknown_params import reject_misspelled
 from relay.web.multidb.paths import database_path
 from relay.web.ui.rejected_form import REJECTION_STATUSES, showing_again
+from relay.web.ui.submission import CURRENT_SUBMISSION, FORM_TOKEN, SUBMITTED_COOKIE, Submission, submission_scope
 
 COOKIE = "relay_session"
-FORM_TOKEN = "form_token"  # noqa: S105 - a form field name, not a secret
+_SUBMITTED_COOKIE_TTL_S = 30 * 86_400
 _MAX_BODY_BYTES = 65_536
 _MAX_FORM_FIELDS = 100
-_ERROR_STATUSES: dict[type[RelayError], int] = {InvalidFieldError: 400, NotFoundError: 404, ProxyDownError: 503}
+_ERROR_STATUSES: dict[type[RelayError], int] = {
+    InvalidFieldError: 400,
+    NotFoundError: 404,
+    ProxyDownError: 503,
+    DatabaseUnavailableError: 503,
+}
 _FORBIDDEN_MESSAGES = {
     "viewer": "the viewer token is read-only",
     "endpoints": "the token for endpoints opens only /v1/tenants and /v1/topics",
@@ -88,21 +94,35 @@ class Guard:
 
         async def guarded(request: Request) -> Response:
             session = self.session(request)
+            submission = await _read_submission(request) if request.method == "POST" else None
+            if submission and submission.is_repeat:
+                raise HTTPException(409, "")
             if session is None and request.method == "GET" and request.headers.get("sec-fetch-site") == "cross-site":
                 return HTMLResponse(_RELOAD_PAGE)
             if session is None or session.role is None:
-                current_url = request.url.path + (f"?{request.url.query}" if request.url.query else "")
-                login_query = {"next": current_url} if request.method == "GET" else {}
-                return self.redirect(f"/login?{urlencode(login_query)}".rstrip("?"))
+                query_string = urlencode({"next": _current_url(request)})
+                # After a 307, the browser posts the form to the login page, which keeps its fields.
+                path, status = ("/login/unsaved", 307) if submission else ("/login", 303)
+                return RedirectResponse(f"{self.base}{path}?{query_string}", status)
             if not has_role(session.role, role):
                 raise HTTPException(403, "the viewer token is read-only")
             reject_misspelled(request.query_params, query)
             session = replace(session, user=self._proxy_user(request))
             request.state.user, request.state.name = session.user, session.name
+            if submission:
+                self.check_form_token(session, request.state.fields)
             async with self._use_database(request):
+                if submission:
+                    await self._start(submission)
                 return await handler(request, session)
 
         return self._handle_errors(guarded)
+
+    async def _start(self, submission: Submission) -> None:
+        """Checks that the database responds, because a failure at this point is known to have changed nothing."""
+        if service := current.get_service():
+            await service.database.fetch("now", {})
+        submission.stage = "started"
 
     def get(
         self,
@@ -186,7 +206,7 @@ class Guard:
 
     def session(self, request: Request) -> Session | None:
         """Returns the browser's session, which may have no role yet."""
-        return self.authenticator.read_session(session_cookie(request))
+        return self.authenticator.read_session(read_cookie(request, COOKIE))
 
     def _proxy_user(self, request: Request) -> str | None:
         """Returns the user name from a trusted single sign-on proxy's header, or None."""
@@ -197,18 +217,29 @@ class Guard:
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 
-    async def read_form(self, request: Request, session: Session | None) -> dict[str, str]:
-        """Returns the submitted form's fields. Raises HTTPException 403 if the origin or CSRF token check fails."""
-        form = await read_fields(request)
-        if session is None or not self.authenticator.is_valid_form_token(session, form.pop(FORM_TOKEN, "")):
-            raise HTTPException(403, "this form has expired; go back, reload the page and try again")
-        request.state.fields = form
-        return form
+    async def read_form(self, request: Request, _session: Session | None) -> dict[str, str]:
+        """Returns the fields of the form that was submitted to a `post` route."""
+        fields: dict[str, str] = request.state.fields
+        return fields
+
+    def check_form_token(self, session: Session | None, fields: dict[str, str]) -> None:
+        """Removes the CSRF token from `fields`. Raises HTTPException 403 unless it belongs to the session."""
+        if session is None or not self.authenticator.is_valid_form_token(session, fields.pop(FORM_TOKEN, "")):
+            raise HTTPException(403, "this form has expired, because it was opened in an earlier session")
+
+    def set_cookie(self, request: Request, response: Response, name: str, value: str, max_age_s: int) -> None:
+        """Sets a cookie that only the dashboard can read."""
+        response.set_cookie(
+            name, value, max_age=max_age_s, path=self.base, httponly=True, samesite="strict", secure=is_https(request)
+        )
 
     def _handle_errors(self, handler: Endpoint) -> Endpoint:
         async def endpoint(request: Request) -> Response:
-            with current.request_scope():
-                return await call_handler(request)
+            with current.request_scope(), submission_scope():
+                response = await call_handler(request)
+                if (submission := CURRENT_SUBMISSION.get()) and (cookie := submission.updated_cookie()):
+                    self.set_cookie(request, response, SUBMITTED_COOKIE, cookie, _SUBMITTED_COOKIE_TTL_S)
+            return response
 
         async def call_handler(request: Request) -> Response:
             try:
@@ -234,6 +265,18 @@ class Guard:
         response = self._render_error(request, error.status_code, error.detail)
         response.headers.update(error.headers or {})
         return response
+
+
+def _current_url(request: Request) -> str:
+    query = request.scope["query_string"].decode("latin-1")
+    return quote(request.scope["path"]) + (f"?{query}" if query else "")
+
+
+async def _read_submission(request: Request) -> Submission:
+    request.state.fields = fields = await read_fields(request)
+    submission = Submission(_current_url(request), list(fields.items()), read_cookie(request, SUBMITTED_COOKIE))
+    CURRENT_SUBMISSION.set(submission)
+    return submission
 
 
 def _to_http_error(error: RelayError | HTTPException) -> HTTPException:
@@ -311,14 +354,14 @@ async def read_body(request: Request) -> bytes:
     return data
 
 
-def session_cookie(request: Request) -> str:
-    """Returns the value of this dashboard's session cookie, or "".
+def read_cookie(request: Request, cookie_name: str) -> str:
+    """Returns the value of one of this dashboard's cookies, or "".
 
     If another dashboard is mounted at a parent path, the browser sends both cookies under the same name. Ours comes
     first, but Starlette's `request.cookies` keeps the last.
     """
     pairs = (pair.partition("=") for header in request.headers.getlist("cookie") for pair in header.split(";"))
-    return next((value.strip(' "') for name, _, value in pairs if name.strip() == COOKIE), "")
+    return next((value.strip(' "') for name, _, value in pairs if name.strip() == cookie_name), "")
 
 
 def _is_same_origin(request: Request) -> bool:

@@ -19,12 +19,13 @@ from relay.text.counts import format_counts, pluralize
 from relay.web.admin import bulk_links, chart, current, formatting
 from relay.web.admin.access import Authenticator, Session, has_role
 from relay.web.admin.findings import finding_detail, finding_path, split_collapsed
-from relay.web.admin.guard import FORM_TOKEN, Guard, session_cookie
+from relay.web.admin.guard import COOKIE, Guard, read_cookie
 from relay.web.admin.links import ENDPOINT_COUNT_PATHS, dead_path, entity_path, jobs_path
 from relay.web.admin.remedies import advice_parts, remedy_actions, split_waits
 from relay.web.admin.service import MAX_BULK_JOBS
 from relay.web.multidb.paths import database_path
 from relay.web.ui.environment import environment
+from relay.web.ui.submission import CURRENT_SUBMISSION, is_result
 
 # app.js sends this header with its automatic page refreshes.
 REFRESH_HEADER = "Relay-Refresh"
@@ -70,7 +71,6 @@ class Templating:
             all_endpoints=ALL_ENDPOINTS,
             is_endpoint=is_endpoint,
             version=__version__,
-            form_token_name=FORM_TOKEN,
             behind_cap=BEHIND_CAP,
             max_bulk_jobs=MAX_BULK_JOBS,
             chart=chart,
@@ -98,10 +98,12 @@ class Templating:
 
     def page(self, session: Session | None, template: str, status: int = 200, **values: Any) -> HTMLResponse:
         """Renders a template. Only sessions with the admin role see the buttons for write actions."""
+        base = self._base + database_path("", current.database_name())
         context = {
             "database": current.database_name(),
             "database_flag": f" --database {current.database_name()}" if current.database_name() else "",
-            "base": self._base + database_path("", current.database_name()),
+            "base": base,
+            "result_url": f"{base}/result" if is_result(status) else None,
             "asleep": visit_times(self._sleep_view, current.database_name()),
             "session": session,
             "may_change": session is not None and has_role(session.role, "admin"),
@@ -117,9 +119,16 @@ class Templating:
 
     def render_error(self, request: Request, status: int, message: str) -> Response:
         """Returns an error page."""
-        session = self._authenticator.read_session(session_cookie(request))
+        session = self._authenticator.read_session(read_cookie(request, COOKIE))
         title = _TITLES.get(status, "Invalid request" if status < 500 else "Internal error")
-        return self.page(session, "message.html", status, title=title, message=message)
+        submission = CURRENT_SUBMISSION.get()
+        return self.page(
+            session, "message.html", status, title=title, message=message, submission=submission, code=status
+        )
+
+    async def show_result(self, _: Request, session: Session) -> Response:
+        """Shows the page on which the browser restores the result of a form."""
+        return self.page(session, "ui/result.html")
 
 
 class Pages(current.DatabaseHandlers):

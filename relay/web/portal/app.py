@@ -52,6 +52,7 @@ class Portal:
             *EventPages(endpoints, keys, templating).pages(),
             *ResendDeliveredPages(endpoints, keys, templating).pages(),
             *StopResendPages(endpoints, keys, templating).pages(),
+            PageRoute("GET", "/result", templating.show_result, requires_write=True),
         ]
         guard = Guard(policy, get_pool, ConnectionLimiter(MAX_CONNECTIONS), keys, templating, wake)
 

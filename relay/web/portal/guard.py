@@ -12,6 +12,7 @@ import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple
+from urllib.parse import quote
 
 from starlette.datastructures import QueryParams
 from starlette.exceptions import HTTPException
@@ -32,20 +33,20 @@ from relay.errors import (
     RelayError,
 )
 from relay.model.portal import PortalPolicy
-from relay.operator.endpoints.portal_links import PortalSessions
+from relay.operator.endpoints.portal_links import SESSION_RETENTION_S, PortalSessions
 from relay.telemetry import event
 from relay.telemetry.log import CURRENT_DATABASE
 from relay.text.times import format_duration
 from relay.web.portal import browser
 from relay.web.portal.connection_limit import ConnectionLimiter
 from relay.web.portal.rate_limit import RateLimiter
-from relay.web.portal.request import FORM_TOKEN, PortalRequest
+from relay.web.portal.request import PortalRequest
 from relay.web.portal.templating import Templating
 from relay.web.ui.rejected_form import REJECTION_STATUSES, showing_again
+from relay.web.ui.submission import CURRENT_SUBMISSION, FORM_TOKEN, SUBMITTED_COOKIE, Submission, submission_scope
 
 COOKIE = "portal_session"
 _ORDER_AT_RISK = "An event was queued, but may arrive after a newer event. After its delivery, resend the newer event."
-_UNSAVED_FIELD_LABELS = {"url": "URL", "description": "Description", "filter": "Filter"}
 
 Handler = Callable[[Request], Awaitable[Response]]
 #: Returns the connection pool of the named database. Raises NotFoundError if the name is unknown.
@@ -148,6 +149,8 @@ class Guard:
 
         async def respond(request: Request) -> Response:
             token = request.cookies.get(COOKIE, "")
+            if page.method == "POST" and (await self._read_submission(request)).is_repeat:
+                raise HTTPException(409, "")
             async with self.admit(token) as target:
                 return (
                     self.session_ended(request)
@@ -157,12 +160,23 @@ class Guard:
 
         return Route("/s/{session}" + page.path, self.handle_errors(respond), methods=[page.method])
 
+    async def _read_submission(self, request: Request) -> Submission:
+        fields = await browser.read_form(request, self._policy)
+        action = self._policy.base + quote(request.scope["path"])
+        submission = Submission(action, fields.multi_items(), request.cookies.get(SUBMITTED_COOKIE, ""))
+        CURRENT_SUBMISSION.set(submission)
+        return submission
+
+    def _home(self, request: Request) -> str:
+        """Returns the path of the session's first page, which is also the path of its cookies."""
+        return f"{self._policy.base}/s/{quote(request.path_params.get('session', ''))}/"
+
     async def _serve_page(self, page: PageRoute, request: Request, token: str, target: TokenDatabase) -> Response:
         session, appearance = await target.sessions.find(token), browser.appearance(request)
         if session is None or appearance.path_segment(session.name) != request.path_params["session"]:
             return self.session_ended(request)
         if session.expired:
-            return self.session_ended(request, session.return_url, await self._unsaved_input(request, token))
+            return self.session_ended(request, session.return_url)
         form_token = derive_form_token(token)
         fields = QueryParams([(k, v.replace("\0", "").strip()) for k, v in request.query_params.multi_items()])
         portal_request = PortalRequest(
@@ -179,10 +193,11 @@ class Guard:
         request.state.portal_request = portal_request
         if session.read_only and (page.requires_write or page.method == "POST"):
             raise HTTPException(403, "Your access is read-only. You cannot make changes or view secrets.")
-        if page.method == "POST":
-            portal_request = portal_request._replace(fields=await browser.read_form(request, self._policy))
+        if submission := CURRENT_SUBMISSION.get():
+            portal_request = portal_request._replace(fields=QueryParams(list(submission.fields)))
             if not hmac.compare_digest(portal_request.field(FORM_TOKEN).encode(), form_token.encode()):
                 raise HTTPException(403, "This form is out of date. Reload the page, then try again.")
+            submission.stage = "started"
         try:
             return await _call_handler(page, portal_request)
         finally:
@@ -190,34 +205,34 @@ class Guard:
             if self._wake and page.method == "POST":
                 self._wake(target.database)
 
-    async def _unsaved_input(self, request: Request, token: str) -> dict[str, str]:
-        """Returns the input of a form submitted after its session expired, by field label. Omits the secret headers."""
-        fields = await browser.read_form(request, self._policy) if request.method == "POST" else QueryParams()
-        if not hmac.compare_digest(fields.get(FORM_TOKEN, "").encode(), derive_form_token(token).encode()):
-            return {}
-        return {label: fields[name] for name, label in _UNSAVED_FIELD_LABELS.items() if fields.get(name)}
-
-    def session_ended(
-        self, request: Request, return_url: str | None = None, typed: dict[str, str] | None = None
-    ) -> Response:
+    def session_ended(self, request: Request, return_url: str | None = None) -> Response:
         """Responds to a request without a valid session, by redirecting or linking back to the application.
 
-        `typed` is unsaved form input, which the page displays so that the customer can copy it.
+        The page displays a submitted form's input, so that the customer can copy it. It cannot offer to submit the form
+        again, because the next session has a different path, and may belong to a different tenant.
         """
         return_url = return_url or self._policy.return_url
         # Redirect only top-level GET requests. In an iframe, a redirect would nest the application inside itself, and
         # after a form submission, the CSP's `form-action` would block it.
         if return_url and request.method == "GET" and request.headers.get("sec-fetch-dest") == "document":
             return RedirectResponse(return_url, 303)
-        appearance, unsaved = browser.appearance(request), request.method == "POST"
+        appearance, submission = browser.appearance(request), CURRENT_SUBMISSION.get()
         return self._templating.page(
-            None, "ended.html", 403, return_url=return_url, appearance=appearance, unsaved=unsaved, typed=typed
+            None, "ended.html", 403, return_url=return_url, appearance=appearance, submission=submission
         )
 
     def handle_errors(self, handler: Handler) -> Handler:
         """Turns a handler's exceptions into error pages, which hide tracebacks and messages meant for operators."""
 
         async def wrapper(request: Request) -> Response:
+            with submission_scope():
+                response = await call_handler(request)
+                if (submission := CURRENT_SUBMISSION.get()) and (cookie := submission.updated_cookie()):
+                    path, max_age_s = self._home(request), self._policy.session_s + SESSION_RETENTION_S
+                    browser.set_cookie(response, self._policy, SUBMITTED_COOKIE, cookie, path=path, max_age_s=max_age_s)
+            return response
+
+        async def call_handler(request: Request) -> Response:
             CURRENT_DATABASE.set("")  # clear a value inherited from an earlier request on the same connection
             try:
                 return await handler(request)
@@ -243,7 +258,7 @@ class Guard:
         """Returns the page for an HTTPException."""
         portal_request = getattr(request.state, "portal_request", None)
         response = self._templating.error(
-            portal_request, http_error.status_code, http_error.detail, browser.appearance(request)
+            portal_request, http_error.status_code, http_error.detail, browser.appearance(request), self._home(request)
         )
         response.headers.update(http_error.headers or {})
         return response

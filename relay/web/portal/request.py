@@ -13,8 +13,6 @@ from relay.database.connection.pool import Database
 from relay.model.portal import Appearance
 from relay.operator.endpoints.portal_links import Session
 
-FORM_TOKEN = "form_token"  # noqa: S105 - the name of the CSRF token's form field, not a secret
-
 
 class PortalRequest(NamedTuple):
     """A request with a valid session. `fields` contains the query parameters, or the form fields of a POST.

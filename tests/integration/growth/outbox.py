@@ -24,7 +24,7 @@ from relay.cli import runner
 from relay.cli.main import main
 from relay.database.connection.pool import Database
 from relay.endpoints.scope import TenantScope
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.integration.growth import incident, meter
 from tests.integration.growth.cases import Case
 from tests.integration.growth.meter import Execution

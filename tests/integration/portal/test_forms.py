@@ -121,7 +121,7 @@ async def test_expired_session_shows_the_submitted_values_escaped_and_without_he
     page = await customer.post("/endpoints/new", form)
     assert (URL in text(page), "<img src=x>" in text(page)) == (True, True)
     assert ("<img src=x" in page.text, "k3y" in page.text) == (False, False)
-    assert URL not in text(await customer.post("/endpoints/new", form | {"form_token": "other"}))
+    assert URL not in text(await customer.post("/endpoints/new", form, Origin="https://other.example"))
 
 
 async def test_duplicate_or_blocked_url_is_saved_with_a_warning(acme, customer, names):

@@ -10,7 +10,7 @@ import pytest
 
 from relay.database.statements import SQL
 from relay.local.sandbox import Sandbox
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.integration.text.environment import TextEnvironment
 from tests.support.endpoints.installation import KEY, SECTION
 from tests.support.endpoints.rows import create_endpoint

@@ -12,12 +12,12 @@ import pytest
 
 from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import mount
-from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.openapi import document
 from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS
 from relay.web.admin.service import AdminService
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE
+from relay.web.ui.submission import FORM_TOKEN
 from tests.integration.text.environment import POLICY, TextEnvironment
 from tests.support.endpoints.rows import BLOCKING, DONE, create_endpoint, job
 from tests.support.web import portal

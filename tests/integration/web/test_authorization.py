@@ -19,6 +19,7 @@ OPEN = [
     RouteCase("GET", "/admin/login", "/admin/login", open=True),
     RouteCase("POST", "/admin/login", "/admin/login", open=True),
     RouteCase("POST", "/admin/logout", "/admin/logout", open=True),
+    RouteCase("POST", "/admin/login/unsaved", "/admin/login/unsaved", open=True),
     RouteCase("GET", "/admin/static", "/admin/static/app.css", open=True),
 ]
 
@@ -89,7 +90,7 @@ async def test_pages_require_a_login_and_writes_require_the_admin_role(
         data = {"form_token": form_token(await viewer.get("/admin/")), "ids": "1", "why": "test"}
         response = await stranger.request(asked.method, asked.example, data=data if asked.method == "POST" else None)
         if stranger is anonymous:
-            assert response.status_code == 303
+            assert response.status_code == (307 if asked in FORMS else 303)
             assert response.headers["location"].startswith("/admin/login")
         else:
             assert response.status_code == (403 if asked.changes else 303 if "?q=" in asked.example else 200)

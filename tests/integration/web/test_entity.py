@@ -8,7 +8,7 @@ import pytest
 from relay.database.statements import SQL
 from relay.operator.timeline import entity, loader
 from relay.web.admin import entity as entity_page
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.integration.web.pages import buttons, remedies
 from tests.support.queries import column, one
 from tests.support.web.dashboard import TOKENS, form_token

@@ -2,7 +2,7 @@
 
 import pytest
 
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.queries import column
 from tests.support.web.dashboard import TOKENS, form_token
 

@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from relay.model.destination import Destination
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.engine.fleets import add_mismatched_replicas
 from tests.support.queries import Connection, one, until
 from tests.support.receiver import Receiver, status

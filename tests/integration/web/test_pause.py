@@ -2,7 +2,7 @@
 
 import httpx
 
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.queries import Connection, one
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 

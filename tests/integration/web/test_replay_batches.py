@@ -6,7 +6,7 @@ import re
 import pytest
 
 from relay.operator.replay import replays
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.queries import column
 from tests.support.web.dashboard import TOKENS, form_token, log_in, site
 from tests.support.web.forms import form_fields

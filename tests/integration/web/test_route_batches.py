@@ -7,7 +7,7 @@ import pytest
 
 from relay.operator.bulk import route
 from relay.web.admin import service
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.queries import column
 from tests.support.web.dashboard import form_token
 

@@ -7,7 +7,7 @@ import pytest
 
 from relay.model.destination import RequestTemplate
 from relay.rules.matching.filter_syntax import parse_filter
-from relay.web.admin.guard import FORM_TOKEN
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.queries import Connection, value
 from tests.support.web.dashboard import TOKENS, ServedDashboard, form_token
 

@@ -19,10 +19,10 @@ from relay.multidb.sleep_view import SleepView
 from relay.runtime.startup import create_pool
 from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import routes
-from relay.web.admin.guard import FORM_TOKEN
 from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.service import AdminService
 from relay.web.server import serve
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.configuration import SINGLE, database_settings, dsn_reference, write
 from tests.support.endpoints.policy import POLICY
 from tests.support.web.server import client, run_server

@@ -18,8 +18,8 @@ from relay.operator.endpoints.portal_links import PortalSessions
 from relay.rules.schemas.bundle import TopicSchema
 from relay.web.portal.app import Portal
 from relay.web.portal.guard import COOKIE, derive_form_token
-from relay.web.portal.request import FORM_TOKEN
 from relay.web.server import serve_portal
+from relay.web.ui.submission import FORM_TOKEN
 from tests.support.endpoints.policy import POLICY
 from tests.support.web.server import client, run_server
 

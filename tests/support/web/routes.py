@@ -47,6 +47,7 @@ PAGES = [
     RouteCase("GET", "/admin/destinations/{name}/pause", "/admin/destinations/billing/pause", changes=True),
     RouteCase("GET", "/admin/destinations/{name}/resume", "/admin/destinations/shipping/resume", changes=True),
     RouteCase("GET", "/admin/destinations/{name}/send", "/admin/destinations/billing/send", changes=True),
+    RouteCase("GET", "/admin/result", "/admin/result", changes=True),
 ]
 FORMS = [
     RouteCase("POST", "/admin/dead/redrive", "/admin/dead/redrive", changes=True),

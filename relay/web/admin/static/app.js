@@ -157,11 +157,6 @@ for (const link of document.querySelectorAll(".list-foot a[href*='all=1'], a[dat
   link.addEventListener("click", update); // after Back, a browser can restore fields without an input event
 }
 
-// Ignore double clicks, which would submit a form twice and show only the result of the second request.
-addEventListener("click", (event) => {
-  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
-});
-
 // On a phone, the tab bar can overflow, so scroll the current tab into view.
 for (const link of document.querySelectorAll("nav ul a[aria-current]")) {
   const row = link.closest("ul");

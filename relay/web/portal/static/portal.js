@@ -29,19 +29,13 @@ for (const tab of document.querySelectorAll("form.filters + .tabs a")) {
   });
 }
 
-// Ignore double clicks, which would submit a form twice and show only the result of the second request.
-addEventListener("click", (event) => {
-  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
-});
-
 // Save a form's input in the current history entry, because Back loads an uncached page again.
 document.querySelector("form[data-keep-input]")?.addEventListener("submit", ({ target }) => {
   history.replaceState(null, "", `?${new URLSearchParams(new FormData(target))}&edit=1`);
 });
 
-// Show a flash message only once. Replacing the history entry makes Reload and Back fetch the page without the message,
-// and without resubmitting a form.
-if (document.querySelector("[role=status]") || new URLSearchParams(location.search).has("done")) {
+// Show a flash message only once. Replacing the history entry makes Reload and Back fetch the page without the message.
+if (new URLSearchParams(location.search).has("done")) {
   const plain = new URL(location);
   for (const name of ["done", "warnings"]) plain.searchParams.delete(name);
   history.replaceState(null, "", plain);

@@ -1,0 +1,18 @@
+// Keeps Reload, Back and double clicks from submitting a form again. Without this script, the server rejects the repeat
+// after a reload; see submission.py.
+
+const main = document.getElementById("main");
+
+if (main.dataset.resultUrl) {
+  // A form without an action would otherwise be submitted to the new URL.
+  for (const form of main.querySelectorAll("form:not([action])")) form.setAttribute("action", location.pathname + location.search);
+  // This turns the history entry into a GET request.
+  history.replaceState({ title: document.title, result: main.innerHTML }, "", main.dataset.resultUrl);
+} else if (history.state?.result && document.getElementById("no-result")) {
+  document.title = history.state.title;
+  main.innerHTML = history.state.result;
+}
+
+addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
+});
