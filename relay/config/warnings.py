@@ -1,6 +1,5 @@
 """Warnings about settings that are valid but probably a mistake."""
 
-import contextlib
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -11,17 +10,14 @@ from relay.config.cross_checks import LEASE_MARGIN_S
 from relay.config.destinations import DestinationSettings
 from relay.config.dsn import dsn_warnings
 from relay.config.errors import KeyPath, format_key_path
-from relay.config.event_warnings import missing_event_fields
 from relay.config.library_files import tls_file_errors
 from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret, find_secrets, secret_text
 from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.config.value_types import TOPIC_RULE, VALID_TOPIC_PATTERN
-from relay.errors import ConfigError
 from relay.model.destination import DATABASE_FIELD
 from relay.rules.matching.topics import is_event_topic, matches
-from relay.rules.requests.document_api import is_document_request
-from relay.rules.requests.method_and_path import PING_TOPIC, append_path, field_names, path_with_query
+from relay.rules.requests.method_and_path import PING_TOPIC, field_names, path_with_query
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
@@ -47,14 +43,8 @@ def warnings(settings: Settings) -> list[str]:
         return [*general, "destinations: none is configured, so nothing is delivered; check --config and RELAY_CONFIG"]
     return [
         *general,
-        *_skipped_destinations(settings),
         *_impossible_topics(settings),
         *_suspicious_requests(settings),
-        *(
-            text
-            for name, destination in settings.destinations.items()
-            for text in missing_event_fields(name, destination)
-        ),
         *_mislabeled_bodies(settings),
         *_unstored_responses(settings),
         *_short_lease(settings),
@@ -137,12 +127,7 @@ def _impossible_topics(settings: Settings) -> Iterator[str]:
 
 def _suspicious_requests(settings: Settings) -> Iterator[str]:
     for name, destination in settings.destinations.items():
-        requests, url = destination.all_requests(), secret_text(destination.url) or ""
-        stores_documents = any(
-            is_document_request(each.method, append_path(url, path_with_query(each.path, each.query)))
-            for each in requests.values()
-        )
-        for (topic, *branch), request in requests.items():
+        for (topic, *branch), request in destination.all_requests().items():
             if topic == PING_TOPIC:
                 continue
             key = printable(format_key_path(("destinations", name, "requests", topic, *branch)))
@@ -155,7 +140,7 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
                     "destination explicitly"
                 )
             target = path_with_query(request.path, request.query)
-            targets_document = (request.path and stores_documents) or field_names(target) or request.method != "POST"
+            targets_document = field_names(target) or request.method != "POST"
             names_database = DATABASE_FIELD in target + (request.body.parsed.text if request.body else "")
             if settings.databases.is_present and targets_document and not names_database:
                 yield (
@@ -188,13 +173,6 @@ def _unstored_responses(settings: Settings) -> Iterator[str]:
             "store_responses has no effect, because retention.done_s is 0 and a response is deleted with its job; "
             "raise retention.done_s"
         )
-
-
-def _skipped_destinations(settings: Settings) -> Iterator[str]:
-    with contextlib.suppress(ConfigError):  # the commands that need destinations report this error
-        for messages in settings.broken_destinations().values():
-            for message in messages.splitlines():
-                yield f"{message}; replicas skip this destination, and its jobs wait"
 
 
 def _short_lease(settings: Settings) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Warnings about settings that are valid, but probably do not do what the user intended."""
+"""Checks for destination settings that a replica accepts, but that keep jobs from being sent as written."""
 
 from collections.abc import Iterator
 
@@ -15,7 +15,7 @@ _VARIABLE_EVENT_KEYS = frozenset({"timestamp", "destination", "data"})
 
 
 def check_filtered_events(destination: Destination) -> Iterator[CheckResult]:
-    """Warns if a destination subscribes to relay events, but its filter rejects all of them."""
+    """Fails if a destination subscribes to relay events, but its filter rejects all of them."""
     topics = [topic for topic in EVENT_TOPICS if matches(destination.topics, topic)]
     if destination.filter is None or not topics:
         return
@@ -25,18 +25,18 @@ def check_filtered_events(destination: Destination) -> Iterator[CheckResult]:
             f'subscribes to, such as {topics[0]}: change the filter to accept a `type` with the prefix "relay.", '
             "or send these events to another destination"
         )
-        yield CheckResult("configuration", "warning", message)
+        yield CheckResult("configuration", "fault", message)
 
 
 def check_delete_paths(destination: Destination) -> Iterator[CheckResult]:
-    """Warns if a DELETE request identifies no resource in its path, query or body template."""
+    """Fails if a DELETE request identifies no resource in its path, query or body template."""
     for key, template in (branch for entry in destination.requests for branch in entry.branches.items()):
         if template.lacks_target:
             message = (
                 f"destinations.{destination.name}.requests.{key} is never sent, and its jobs become dead letters: "
                 f"{NO_TARGET_REASON}"
             )
-            yield CheckResult("configuration", "warning", message)
+            yield CheckResult("configuration", "fault", message)
 
 
 def check_doubled_braces(destination: Destination) -> Iterator[CheckResult]:

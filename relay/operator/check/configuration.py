@@ -15,6 +15,7 @@ from relay.http.sender import Sender
 from relay.http.tls_context import slow_tls_warning
 from relay.identity.ca_certificates import missing_ca_error
 from relay.model.destination import Destination, PrivateKey
+from relay.operator.check.event_fields import check_event_fields
 from relay.operator.check_result import CheckResult
 from relay.operator.client_certificates import check_database_certificates, check_destination_certificates
 from relay.operator.config_warnings import (
@@ -39,7 +40,7 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
         settings.resolved_portal()
         Sender().load_tls_files(destinations)
         summary = f"{_describe_destinations(settings, destinations)}; {_describe_timeouts(settings)}"
-        results = [CheckResult("configuration", "ok", summary)]
+        results = [CheckResult("configuration", "ok", summary), *_check_skipped_destinations(settings)]
     except ConfigError as error:
         results = config_error_results(error)
     results += [CheckResult("configuration", "warning", message) for message in warnings(settings)]
@@ -52,6 +53,7 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
     results += [note for destination in destinations for note in _destination_notes(destination)]
     for destination in destinations:
         results += [
+            *check_event_fields(destination),
             *check_filtered_events(destination),
             *check_delete_paths(destination),
             *check_doubled_braces(destination),
@@ -63,6 +65,13 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
 def config_error_results(error: ConfigError) -> list[CheckResult]:
     """Returns one failed check result per line of the error message."""
     return [CheckResult("configuration", "fault", line) for line in str(error).splitlines()]
+
+
+def _check_skipped_destinations(settings: Settings) -> Iterator[CheckResult]:
+    """Reports the destinations that `replica.skip_broken_destinations` lets a replica start without."""
+    for messages in settings.broken_destinations().values():
+        for message in messages.splitlines():
+            yield CheckResult("configuration", "fault", f"{message}; replicas skip this destination, and its jobs wait")
 
 
 def _check_client_parameters(settings: Settings) -> Iterator[CheckResult]:

@@ -243,8 +243,8 @@ async def _check_listen(settings: Settings) -> CheckResult:
     return CheckResult(
         "listen",
         "warning",
-        f"notifications do not arrive over {key}, probably because it points to a connection pooler or a different "
-        f"database: fix {database.setting_path('listen_dsn')}, or set replica.notify to false; until then, "
+        f"notifications do not arrive over {key}: if it points to a connection pooler or a different "
+        f"database, fix {database.setting_path('listen_dsn')}, or set replica.notify to false; until then, "
         "replicas find new jobs by polling",
     )
 

@@ -39,7 +39,7 @@ async def check_deployment(
         *await _check_endpoints(database, settings),
         *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
         *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),
-        *await check_captures(database, destinations),
+        *await check_captures(database, destinations, settings.declared_captures()),
         *await check_leftover_triggers(database),
         *await _check_two_phase(database, settings),
     ]

@@ -66,10 +66,3 @@ async def test_columns_have_their_kind_enum_labels_and_sources(shop: Shop):
         *(Column(kind, labels=[], sources=[]) for kind in ("array", "timestamp", None)),
         Column("boolean", labels=[], sources=["total"]),
     ]
-
-
-async def test_unique_keys_omit_expressions_and_included_columns(shop: Shop):
-    shop.owner.execute("""
-        CREATE UNIQUE INDEX ON orders (status, account) INCLUDE (total); CREATE UNIQUE INDEX ON orders (lower(status));
-        CREATE INDEX ON orders (total); SELECT outbox.capture('orders')""")
-    assert sorted(map(sorted, (await captured_table(shop)).unique_keys)) == [["account", "status"], ["id"]]

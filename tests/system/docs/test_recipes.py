@@ -12,6 +12,7 @@ from slack_sdk.models.blocks import Block
 from relay.config import load, warnings
 from relay.config.event_examples import example_events
 from relay.http.sender import Sender
+from relay.operator.check.event_fields import check_event_fields
 from relay.operator.trials.ping import ping
 from relay.rules.matching.topics import EVENT_TOPICS, matches
 from relay.rules.outcomes.classify import MAX_DETAIL_LENGTH
@@ -44,7 +45,9 @@ def all_configured(tmp_path):
         urls = dict.fromkeys(("SLACK_URL", "TEAMS_URL", "DISCORD_URL"), "https://chat.example/secret")
         settings = load(file, {"RELAY_DATABASE_DSN": "dbname=app", "PAGERDUTY_KEY": ROUTING_KEY, **urls})
         assert warnings(settings) == []
-        return settings.resolved_destinations()
+        destinations = settings.resolved_destinations()
+        assert [result for each in destinations for result in check_event_fields(each)] == []
+        return destinations
 
     return read
 

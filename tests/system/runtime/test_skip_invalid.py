@@ -32,10 +32,10 @@ async def test_jobs_of_a_skipped_destination_wait_while_other_destinations_deliv
     installation.configure({"good": valid, "bad": {**valid, "key_suffix": "b", **INVALID}}, replica=skip)
     checked = await installation.command("check", "--json")
     found = [json.loads(line) for line in checked.output.splitlines()]
-    assert checked.code == 0
-    [warning] = [each for each in found if each["level"] == "warning" and "bad" in each["sentence"]]
-    assert "destinations.bad.headers.Host" in warning["sentence"]
-    assert warning["sentence"].endswith("replicas skip this destination, and its jobs wait")
+    assert checked.code == 1
+    [fault] = [each for each in found if each["level"] == "fault"]
+    assert "destinations.bad.headers.Host" in fault["sentence"]
+    assert fault["sentence"].endswith("replicas skip this destination, and its jobs wait")
 
     replica = await installation.start()
     [skipped] = replica.logged("destination_skipped")

@@ -72,8 +72,8 @@ def test_path_without_database_placeholder_warns_with_multiple_databases(tmp_pat
     ("entry", "count"),
     [
         ("path: /order-created", 0),
-        ("path: /delete-batch", 1),
-        ("path: /a, query: {primaryKey: id}", 1),
+        ("path: /delete-batch", 0),
+        ("query: {id: '{entity_id}'}", 1),
         ("method: PUT", 1),
     ],
 )

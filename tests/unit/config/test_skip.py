@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from relay.config import warnings
 from relay.errors import ConfigError
+from relay.config import warnings
+from relay.operator.check.configuration import check_configuration
 from tests.support.config_loading import Load, LoadErrors
 
 DESTINATIONS = """
@@ -44,7 +45,8 @@ def test_invalid_destinations_are_skipped_if_configured(loaded: Load, tmp_path: 
     [(name, message)] = found.broken_destinations().items()
     assert name == "bad"
     assert message.startswith(f"{tmp_path}/relay.yaml:4: destinations.bad.{why}")
-    assert [each for each in warnings(found) if each == f"{message}; replicas skip this destination, and its jobs wait"]
+    faults = [each.sentence for each in check_configuration(found)[0] if each.level == "fault"]
+    assert faults == [f"{message}; replicas skip this destination, and its jobs wait"]
     assert found.destination_names() == {"good", "bad"}
 
 

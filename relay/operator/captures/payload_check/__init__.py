@@ -5,32 +5,34 @@ compare one kind of setting with that structure:
 
     conditions  the `filter` setting and `when` conditions
     fields      the values that a request needs, without which its job becomes a dead letter
-    documents   how writes and deletes identify a row
-    entries     which entry of `requests` handles each topic
-    stale_rows  changes that a receiver with a copy of the table would miss
+    stale_rows  changes that cause no DELETE request, although the destination sends such requests
+
+A result states only what the relay will do. What a receiver makes of a request is unknown, so no result depends on it.
 """
 
 from collections.abc import Sequence
 
 from relay.model.destination import Destination
-from relay.operator.captures.payload_check import conditions, documents, entries, fields, stale_rows
+from relay.operator.captures.payload_check import conditions, fields, stale_rows
 from relay.operator.captures.payload_check.payloads import CapturedTable
 from relay.operator.captures.payload_check.subscriptions import find_subscriptions
+from relay.operator.check_result import CheckResult
 from relay.text.escaping import printable
 
 
-def payload_warnings(destination: Destination, tables: Sequence[CapturedTable]) -> list[str]:
-    """Returns a warning, with its correction, for each setting that does not fit a captured table."""
-    subscriptions = find_subscriptions(destination, tables)
-    warnings = [
-        *conditions.check_filter(destination, subscriptions),
-        *conditions.check_when(destination, subscriptions),
-        *stale_rows.check_filtered_rows(destination, subscriptions),
-        *documents.check_shared_ids(subscriptions),
-    ]
-    for subscription in subscriptions:
-        warnings += entries.check_entries(subscription, tables)
-        warnings += fields.check_fields(subscription)
-        warnings += stale_rows.check_stale_rows(subscription)
-        warnings += documents.check_documents(subscription)
-    return [printable(f"destinations.{destination.name}.{warning}") for warning in dict.fromkeys(warnings)]
+def check_payloads(destinations: Sequence[Destination], tables: Sequence[CapturedTable]) -> list[CheckResult]:
+    """Returns a result, with its correction, for each setting that does not fit a captured table."""
+    results = []
+    for destination in destinations:
+        subscriptions = find_subscriptions(destination, tables)
+        problems = [
+            *conditions.check_filter(destination, subscriptions),
+            *conditions.check_when(destination, subscriptions),
+            *fields.check_fields(subscriptions),
+            *(problem for each in subscriptions for problem in stale_rows.check_stale_rows(each)),
+        ]
+        results += [
+            CheckResult("configuration", level, printable(f"destinations.{destination.name}.{message}"))
+            for level, message in dict.fromkeys(problems)
+        ]
+    return results

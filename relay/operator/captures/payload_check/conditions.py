@@ -2,6 +2,8 @@
 
 A condition may be meant for another topic that the destination receives, and the payloads of those topics are unknown.
 Such a condition is reported only if it drops every row of a table, or if its path evidently refers to a capture.
+
+A filter that discards every job of a table that the destination names in `topics` is a fault.
 """
 
 from collections import defaultdict
@@ -13,15 +15,12 @@ from relay.model.filter import Exists, JsonPath, Junction, OneOf, Predicate
 from relay.operator.captures.payload_check import corrections
 from relay.operator.captures.payload_check.evaluation import ValueTest, can_accept, can_match, path_tests
 from relay.operator.captures.payload_check.payloads import Payload, Value
-from relay.operator.captures.payload_check.subscriptions import (
-    Subscription,
-    has_other_topics,
-    is_delete,
-    is_table_pattern,
-)
+from relay.operator.captures.payload_check.subscriptions import Subscription, has_other_topics, is_table_pattern
+from relay.operator.check_result import Level, Problem
 from relay.rules.matching.json_path import format_path
 from relay.text.counts import join_names
 
+_TABLE_PATHS = (("schema",), ("table",))
 _TYPE_FIXES = {
     "boolean": "use eq with true or false, without quotes",
     "number": "compare it with a number, without quotes",
@@ -67,8 +66,8 @@ class _Mistake:
     may_be_harmless: bool = False
 
 
-def check_filter(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[str]:
-    """Yields the warnings about the destination's `filter`."""
+def check_filter(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[Problem]:
+    """Yields the problems with the destination's `filter`."""
     if destination.filter is None:
         return
     predicate = destination.filter.predicate
@@ -77,12 +76,12 @@ def check_filter(destination: Destination, subscriptions: Sequence[Subscription]
     yield from _check(setting, [(each, each.payloads) for each in subscriptions])
 
 
-def check_when(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[str]:
+def check_when(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[Problem]:
     """Yields the warnings about the `when` conditions in the destination's `requests`."""
     for entry in destination.requests:
         if entry.when is None or entry.otherwise is None:
             continue
-        loss = "every row of {} is deleted at the receiver" if is_delete(entry.otherwise, destination) else None
+        loss = "every row of {} is sent as a DELETE" if entry.otherwise.method == "DELETE" else None
         is_shared = not any(is_table_pattern(entry.topic, each.table) for each in subscriptions)
         is_shared = is_shared and has_other_topics(destination, subscriptions)
         setting = _Setting(f"requests.{entry.topic}.when", entry.when.predicate, loss, is_shared, is_strict=True)
@@ -100,8 +99,8 @@ def _may_share_prefix(predicate: Predicate, subscriptions: Sequence[Subscription
     return any(corrections.is_wrapped(test.path) for test in path_tests(predicate))
 
 
-def _check(setting: _Setting, received: Sequence[tuple[Subscription, Sequence[Payload]]]) -> Iterator[str]:
-    """Yields the warnings about one setting. `received` has the payloads that reach the setting from each table."""
+def _check(setting: _Setting, received: Sequence[tuple[Subscription, Sequence[Payload]]]) -> Iterator[Problem]:
+    """Yields the problems with one setting. `received` has the payloads that reach the setting from each table."""
     reported, everything = set[JsonPath](), list[Payload]()
     for subscription, table_payloads in received:
         payloads = [payload for payload in table_payloads if payload.root]
@@ -110,11 +109,13 @@ def _check(setting: _Setting, received: Sequence[tuple[Subscription, Sequence[Pa
             for mistake in _find_mistakes(setting, payloads):
                 reported.add(mistake.path)
                 fix = f"{mistake.fix}; {subscription.resync_advice}" if setting.is_strict else mistake.fix
-                yield f"{setting.key} {mistake.cause}, so {setting.loss.format(subscription.table.name)}: {fix}"
+                level: Level = "warning" if setting.is_strict else "fault"
+                yield level, f"{setting.key} {mistake.cause}, so {setting.loss.format(subscription.table.name)}: {fix}"
     for mistake in _find_mistakes(setting, everything):
         is_explained = mistake.may_be_harmless or (setting.has_other_topics and not mistake.is_certain)
         if mistake.path not in reported and not is_explained:
-            yield f"{setting.key} {mistake.cause}, so that test has the same result for every row: {mistake.fix}"
+            result = "that test has the same result for every row"
+            yield "warning", f"{setting.key} {mistake.cause}, so {result}: {mistake.fix}"
 
 
 def _find_mistakes(setting: _Setting, payloads: Sequence[Payload]) -> Iterator[_Mistake]:
@@ -124,6 +125,8 @@ def _find_mistakes(setting: _Setting, payloads: Sequence[Payload]) -> Iterator[_
     for path, tests in tests_by_path.items():
         found = [(payload, value) for payload in payloads if (value := payload.find(path))]
         comparisons = [test for test in tests if not isinstance(test, Exists)]
+        if path in _TABLE_PATHS and any(value.column is None for _, value in found):
+            continue  # the purpose of such a test is to treat all rows of a table alike
         if not found:
             if not (comparisons and setting.is_strict):
                 yield _missing_path(tests[0], payloads)
@@ -174,8 +177,5 @@ def _wrong_value(test: ValueTest, found: Sequence[tuple[Payload, Value]]) -> _Mi
 
 
 def _is_permanent_column(path: JsonPath, payloads: Sequence[Payload]) -> bool:
-    # Shape "supabase" has no current row in a delete event, so testing the primary key is a way to recognize deletes.
-    is_key_test = any(path[-1:] == (name,) for payload in payloads for name in payload.table.capture.key)
-    relevant = [payload for payload in payloads if is_key_test or payload.event != "deleted"] or payloads
-    values = [payload.find(path) for payload in relevant]
+    values = [payload.find(path) for payload in payloads]
     return all(value and value.column and value.presence == "always" for value in values)

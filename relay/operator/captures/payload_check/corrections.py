@@ -4,7 +4,7 @@ import difflib
 import json
 
 from relay.model.filter import JsonPath
-from relay.operator.captures.payload_check.payloads import CapturedTable, derive_payloads
+from relay.operator.captures.payload_check.payloads import OLD_KEYS, CapturedTable, derive_payloads
 from relay.rules.matching.json_path import format_path
 from relay.text.counts import join_names
 
@@ -12,8 +12,7 @@ from relay.text.counts import join_names
 _ROW_PATHS: dict[str, JsonPath] = {"change": ("row",), "supabase": ("record",), "row": (), "key": ()}
 _OLD_PATHS: dict[str, JsonPath] = {"change": ("old",), "supabase": ("old_record",)}
 _MAX_COLUMNS_SHOWN = 50
-_OLD_KEYS = ("old", "old_record")
-_WRAPPER_KEYS = ("row", "record", "new", "key", *_OLD_KEYS)
+_WRAPPER_KEYS = ("row", "record", "new", "key", *OLD_KEYS)
 
 
 def find_column(path: JsonPath, table: CapturedTable) -> str | None:
@@ -38,12 +37,19 @@ def describe_missing(table: CapturedTable) -> str:
 
 def suggest_fix(path: JsonPath, table: CapturedTable) -> str:
     """Returns the most specific correction for a missing path."""
-    return find_correction(path, table) or f"correct the path (the columns are {quote_columns(_sent_columns(table))})"
+    if correction := find_correction(path, table):
+        return correction
+    if table.is_inspected:
+        return f"correct the path (the columns are {quote_columns(_sent_columns(table))})"
+    row = format_path(_ROW_PATHS[table.capture.shape])
+    if table.capture.columns is None or (row != "$" and not is_wrapped(path)):
+        return f"correct the path (the columns are under {row})"
+    return f"correct the path, or add the column to the capture's `columns` ({quote_columns(table.capture.columns)})"
 
 
 def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
     """Returns the correction if the path evidently means one of the table's columns or rows, otherwise None."""
-    shape, wants_old = table.capture.shape, is_wrapped(path) and path[0] in _OLD_KEYS
+    shape, wants_old = table.capture.shape, is_wrapped(path) and path[0] in OLD_KEYS
     if wants_old and shape not in _OLD_PATHS:
         return 'capture the table with shape "change", which includes previous values'
     prefix = (_OLD_PATHS if wants_old else _ROW_PATHS)[shape]
@@ -52,6 +58,8 @@ def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
         return f"use {format_path(prefix)}"
     if rest[0] in table.columns:
         return _column_correction(path, prefix, rest, table)
+    if not table.is_inspected:  # the name may be that of a column that the capture omits
+        return None
     # A similar name is only a guess, and can even mean the opposite, as in `is_published` and `is_unpublished`.
     similar = difflib.get_close_matches(str(rest[0]), _sent_columns(table), n=1, cutoff=0.75)
     return f"correct the path (did you mean {format_path((*prefix, *similar, *rest[1:]))}?)" if similar else None

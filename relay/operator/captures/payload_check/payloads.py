@@ -1,12 +1,15 @@
 """Derives the structure of a captured table's payloads. It must match outbox_capture.read in schema/capture.sql."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from relay.model.captures import EVENTS, CaptureDefinition
+from relay.model.captures import EVENTS, CaptureDefinition, DeclaredCapture
 from relay.model.filter import JsonPath
+from relay.text.table_names import TableName
 
+#: The payload keys that contain a row's previous values.
+OLD_KEYS = ("old", "old_record")
 _OPS = {"created": ("created", "snapshot"), "updated": ("updated",), "deleted": ("deleted",)}
 _SUPABASE_TYPES = {"created": "INSERT", "updated": "UPDATE", "deleted": "DELETE"}
 
@@ -23,11 +26,16 @@ class Column:
 
 @dataclass(frozen=True, slots=True)
 class CapturedTable:
-    """A capture, with its table's columns by name, and the columns of each unique index."""
+    """A capture, with its table's columns by name.
+
+    If `is_inspected` is false, only the configuration is known: the primary key is empty, and `columns` has only the
+    columns that the capture lists, without their types. `payload_name` is the table's name in its payloads, if known.
+    """
 
     capture: CaptureDefinition
     columns: Mapping[str, Column]
-    unique_keys: Sequence[Sequence[str]] = ()
+    is_inspected: bool = True
+    payload_name: TableName | None = None
 
     @property
     def name(self) -> str:
@@ -45,13 +53,29 @@ class CapturedTable:
         return {*self.capture.key, *filter(None, [self.capture.tenant])}
 
 
+def declared_table(declared: DeclaredCapture, applied: Iterable[CapturedTable] = ()) -> CapturedTable:
+    """Returns the table as `declared` captures it. If the table is among `applied`, its columns and key are known."""
+    known = next((each for each in applied if TableName.parse(each.name) == declared.table), None)
+    columns, changed, as_text = (
+        None if names is None else list(names) for names in (declared.columns, declared.changed, declared.as_text)
+    )
+    name, key = (known.name, known.capture.key) if known else (str(declared.table), [])
+    capture = CaptureDefinition(name, declared.topic, key, columns, changed, declared.tenant, declared.shape, as_text)
+    if known:
+        return replace(known, capture=capture)
+    return CapturedTable(
+        capture, dict.fromkeys(columns or (), Column(None)), is_inspected=False, payload_name=declared.table
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class Value:
     """What is known about the value at one path of a payload.
 
     `kind` is a JSON type, "timestamp" for a string that is a date or time, or None if the type is unknown. `column` is
     the column that the value comes from, and `choices` lists all possible values if they are known. `presence` is
-    "unknown" for a value inside a column, such as a key of a `jsonb` column.
+    "unknown" for a value inside a column, such as a key of a `jsonb` column. An object is `is_open` if its members are
+    unknown.
     """
 
     kind: str | None
@@ -60,6 +84,7 @@ class Value:
     choices: tuple[str | None, ...] = ()
     is_nullable: bool = True
     presence: Literal["always", "sometimes", "unknown"] = "always"
+    is_open: bool = False
 
     def find(self, path: JsonPath) -> Value | None:
         """Returns the value at a path below this value, or None if no payload contains that path."""
@@ -67,6 +92,8 @@ class Value:
             return self
         if self.kind is None or (self.kind == "array" and isinstance(path[0], int)):
             return Value(None, column=self.column, presence="sometimes" if self.presence == "sometimes" else "unknown")
+        if self.is_open and isinstance(path[0], str):
+            return Value(None, presence="unknown")
         member = self.members.get(path[0]) if isinstance(path[0], str) else None
         return member and member.find(path[1:])
 
@@ -95,15 +122,15 @@ def derive_payloads(table: CapturedTable) -> list[Payload]:
 
 
 def _root(table: CapturedTable, event: str) -> Value | None:
-    capture = table.capture
+    capture, name = table.capture, table.payload_name
     row, key = _columns(table, capture.columns or table.columns), _columns(table, capture.key)
     if capture.shape == "row":
         return None if event == "deleted" else row
     if capture.shape == "key":
         return key
     members = {
-        "schema": Value("string"),
-        "table": Value("string"),
+        "schema": Value("string", choices=(name.schema,) if name else ()),
+        "table": Value("string", choices=(name.name,) if name else ()),
         # These two replace a row that is too large or cannot be converted to JSON.
         "omitted": Value("boolean", presence="sometimes"),
         "omitted_because": Value("string", presence="sometimes"),
@@ -120,8 +147,9 @@ def _root(table: CapturedTable, event: str) -> Value | None:
     return Value("object", members)
 
 
-def _columns(table: CapturedTable, names: Iterable[str]) -> Value:
-    return Value("object", {name: _column_value(table, name) for name in names if name in table.columns})
+def _columns(table: CapturedTable, names: Collection[str]) -> Value:
+    members = {name: _column_value(table, name) for name in names if name in table.columns}
+    return Value("object", members, is_open=not (names or table.is_inspected))
 
 
 def _column_value(table: CapturedTable, name: str) -> Value:
@@ -133,6 +161,9 @@ def _column_value(table: CapturedTable, name: str) -> Value:
 
 def _previous_values(table: CapturedTable, row: Value) -> Value:
     """Returns the structure of `old`, which contains only the columns that the update changed."""
+    if not table.is_inspected:
+        members = {name: replace(value, presence="unknown") for name, value in row.members.items()}
+        return replace(row, members=members)
     # If only one column can cause an update event, that column has changed in every such event.
     causes = set(table.capture.changed or row.members) - table.identity_columns
     members = {

@@ -1,88 +1,44 @@
-"""Finds settings that leave a row at the receiver after the row was deleted or has stopped matching a condition."""
+"""Finds settings under which a deleted row, or a row that stops matching a condition, causes no DELETE request."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from relay.model.destination import Destination
-from relay.model.filter import Junction, Predicate
+from relay.model.filter import Predicate
 from relay.operator.captures.payload_check.corrections import quote_columns
-from relay.operator.captures.payload_check.documents import copied_columns
 from relay.operator.captures.payload_check.evaluation import path_tests
-from relay.operator.captures.payload_check.payloads import Payload
-from relay.operator.captures.payload_check.subscriptions import (
-    Subscription,
-    has_other_topics,
-    is_delete,
-    is_table_pattern,
-)
-from relay.text.counts import join_names
+from relay.operator.captures.payload_check.payloads import OLD_KEYS, Payload
+from relay.operator.captures.payload_check.subscriptions import Request, Subscription
+from relay.operator.check_result import Problem
 
 
-def check_filtered_rows(destination: Destination, subscriptions: Sequence[Subscription]) -> Iterator[str]:
-    """Yields a warning if the destination's filter can discard the change that should have deleted a document."""
-    if destination.filter is None:
+def check_stale_rows(subscription: Subscription) -> Iterator[Problem]:
+    """Yields the warnings for a destination that gets both DELETE and other requests for the table's rows."""
+    requests = list(subscription.requests())
+    if {request.is_delete for request in requests} != {True, False}:
         return
-    deletes_other_jobs = (not subscriptions or has_other_topics(destination, subscriptions)) and any(
-        entry.may_delete and not any(is_table_pattern(entry.topic, each.table) for each in subscriptions)
-        for entry in destination.requests
-    )
-    deletes_changeable_rows = any(
-        column not in _previous_columns(destination.filter.predicate) or _hides_change(subscription, column)
-        for subscription in subscriptions
-        if any(request.is_delete for request in subscription.requests())
-        for payload in subscription.payloads
-        if payload.event != "deleted"
-        for column in _changeable_columns(destination.filter.predicate, payload)
-    )
-    if deletes_other_jobs or deletes_changeable_rows:
+    messages = [*_check_filter(subscription), *_check_changed(subscription), *_check_deletes(subscription, requests)]
+    yield from (("warning", message) for message in messages)
+
+
+def _check_filter(subscription: Subscription) -> Iterator[str]:
+    if (row_filter := subscription.destination.filter) is None:
+        return
+    # A filter that reads previous values may pass the update that ends a match.
+    if any(test.path[:1] == (key,) for test in path_tests(row_filter.predicate) for key in OLD_KEYS):
+        return
+    updates = [payload for payload in subscription.payloads if payload.event == "updated"]
+    if names := sorted(name for payload in updates for name in _changeable_columns(row_filter.predicate, payload)):
         yield (
-            f"filter discards jobs, but {destination.name} deletes documents, so a row that stops matching the filter "
-            "stays at the receiver: move the condition to `when` in the requests entry, and set `otherwise` to the "
-            "request that deletes"
+            f"filter reads {quote_columns(names)}, so it discards the change that makes a row of "
+            f"{subscription.table.name} stop matching, and no DELETE is sent: move the condition to `when` in the "
+            "requests entry, and set `otherwise` to the request that deletes"
         )
-
-
-def check_stale_rows(subscription: Subscription) -> Iterator[str]:
-    """Yields the warnings about changes that the receiver misses, or gets without the condition that others have."""
-    yield from _check_changed(subscription)
-    if subscription.is_mirror:
-        yield from _check_missing_topics(subscription)
-        yield from _check_unconditional_writes(subscription)
-
-
-def _changeable_columns(predicate: Predicate, payload: Payload) -> set[str]:
-    """Returns the columns whose current value the predicate reads, and that can change without a delete event."""
-    values = (payload.find(test.path) for test in path_tests(predicate) if test.path[:1] != ("old",))
-    return {value.column for value in values if value and value.column} - payload.table.identity_columns
-
-
-def _previous_columns(predicate: Predicate) -> set[str | int]:
-    """Returns the columns whose previous value can pass a job on its own, such as the update that ends a match."""
-    if not (isinstance(predicate, Junction) and predicate.kind == "any"):
-        return set()
-    paths = (test.path for test in path_tests(predicate))
-    return {path[1] for path in paths if len(path) > 1 and path[0] in ("old", "old_record")}
-
-
-def _hides_change(subscription: Subscription, column: str) -> bool:
-    """Whether updates rewrite the document without the column, so that the receiver cannot filter by it either."""
-    columns = subscription.table.columns
-    # A generated column and its sources can stand in for each other.
-    related = {column, *columns[column].sources, *(name for name in columns if column in columns[name].sources)}
-    return any(
-        (copied := copied_columns(each)) and copied.isdisjoint(related)
-        for each in subscription.requests()
-        if each.payload.event == "updated" and not each.is_delete and not subscription.entry(each.payload).when
-    )
 
 
 def _check_changed(subscription: Subscription) -> Iterator[str]:
     table = subscription.table
     for payload in subscription.sent_payloads() if table.capture.changed else ():
         entry = subscription.entry(payload)
-        if payload.event != "updated" or entry.when is None:
-            continue
-        # If `when` only chooses between two POSTs, such as chat messages, the receiver has no copy that could go stale.
-        if not subscription.is_mirror and all(each.method == "POST" for each in entry.branches.values()):
+        if payload.event != "updated" or entry.when is None or not entry.may_delete:
             continue
         watched = {*(table.capture.changed or ()), *table.identity_columns}
         read = _changeable_columns(entry.when.predicate, payload) - watched
@@ -91,36 +47,33 @@ def _check_changed(subscription: Subscription) -> Iterator[str]:
             names = quote_columns(omitted)
             yield (
                 f"requests.{entry.topic}.when reads {names}, which the capture of {table.name} omits from `changed`, "
-                f"so a row that stops matching stays at the receiver: add {names} to `changed`; "
-                f"{subscription.resync_advice}"
+                f"so a row can stop matching without a DELETE: add {names} to `changed`; {subscription.resync_advice}"
             )
 
 
-def _check_missing_topics(subscription: Subscription) -> Iterator[str]:
-    table, subscribed = subscription.table, [payload.topic for payload in subscription.payloads]
-    # Inserts may be omitted on purpose, for example by a cache that loads rows on demand.
-    optional = (".created",) if _depends_on_updates(subscription) else (".created", ".updated")
-    if missing := [topic for topic in table.topics if topic not in subscribed and not topic.endswith(optional)]:
-        yield (
-            f"topics omits {join_names(missing)}, so the receiver's copy of {table.name} keeps outdated rows: "
-            f"subscribe to {table.capture.topic}.*"
-        )
-
-
-def _depends_on_updates(subscription: Subscription) -> bool:
-    """Whether an update can outdate the receiver's copy, which it cannot if the copy consists of only the key."""
-    writes = [each for each in subscription.requests() if not each.is_delete]
-    return any(subscription.entry(each.payload).when or copied_columns(each) for each in writes)
-
-
-def _check_unconditional_writes(subscription: Subscription) -> Iterator[str]:
-    entries = [subscription.entry(payload) for payload in subscription.sent_payloads() if payload.event != "deleted"]
-    destination = subscription.destination
-    conditional = next((each for each in entries if each.otherwise and is_delete(each.otherwise, destination)), None)
-    for entry in entries:
-        if conditional and entry.when is None and not is_delete(entry, destination):
+def _check_deletes(subscription: Subscription, requests: list[Request]) -> Iterator[str]:
+    table = subscription.table
+    if all(payload.event != "deleted" for payload in subscription.payloads):
+        if any(subscription.entry(each.payload).when for each in requests if each.is_delete):
             yield (
-                f"requests.{conditional.topic}.when applies to only some writes of {subscription.table.name}, so "
-                "rows that do not match still reach the receiver: use the same `when` and `otherwise` for "
-                f"{subscription.table.capture.topic}.created and {subscription.table.capture.topic}.updated"
+                f"topics omits {table.capture.topic}.deleted, so no DELETE is sent for a deleted row of {table.name}: "
+                f"subscribe to {table.capture.topic}.*"
             )
+        return
+    for request in requests:
+        payload, entry = request.payload, subscription.entry(request.payload)
+        is_shared = payload.event == "deleted" and entry.topic != payload.topic
+        # `when` cannot be evaluated on an empty payload, which `fields` reports.
+        if is_shared and payload.root and entry.may_delete and not request.is_delete:
+            yield (
+                f"requests.{entry.topic}.when applies to {payload.topic}, so a deleted row can be sent as "
+                f"{request.template.method} instead of DELETE: give that topic its own entry without `when`"
+            )
+
+
+def _changeable_columns(predicate: Predicate, payload: Payload) -> set[str]:
+    """Returns the columns whose current value the predicate reads, and that can change without a delete event."""
+    if not payload.table.is_inspected:  # any column could be part of the primary key
+        return set()
+    values = (payload.find(test.path) for test in path_tests(predicate) if test.path[:1] != ("old",))
+    return {value.column for value in values if value and value.column} - payload.table.identity_columns

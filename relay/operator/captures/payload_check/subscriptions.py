@@ -9,8 +9,7 @@ from relay.model.filter import JsonPath, Junction, Predicate
 from relay.operator.captures.payload_check.evaluation import can_match
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload, derive_payloads
 from relay.rules.matching.topics import matches
-from relay.rules.requests.document_api import is_delete_path, is_document_delete, is_document_request
-from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, append_path, find_template
+from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, find_template
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +23,11 @@ class Request:
     template: RequestTemplate
     payload: Payload
     condition: Predicate
-    is_delete: bool
+
+    @property
+    def is_delete(self) -> bool:
+        """Whether the request uses the DELETE method."""
+        return self.template.method == "DELETE"
 
     def is_possible_without(self, path: JsonPath) -> bool:
         """Whether a job can cause this request although its payload lacks `path`."""
@@ -43,11 +46,6 @@ class Subscription:
     def is_explicit(self) -> bool:
         """Whether the destination's `topics` names the table, rather than matching it with a pattern such as `*`."""
         return any(is_table_pattern(pattern, self.table) for pattern in self.destination.topics)
-
-    @property
-    def is_mirror(self) -> bool:
-        """Whether the receiver seems to keep a copy of the table, because it gets both writes and deletes."""
-        return {request.is_delete for request in self.requests()} == {True, False}
 
     @property
     def resync_advice(self) -> str:
@@ -82,7 +80,7 @@ class Subscription:
                 condition = Junction("all", (self.filter_for(payload), branch))
                 if can_match(condition, payload):
                     name = "requests (the default POST)" if entry is DEFAULT_TEMPLATE else f"requests.{key}"
-                    yield Request(name, template, payload, condition, is_delete(template, self.destination))
+                    yield Request(name, template, payload, condition)
 
 
 def find_subscriptions(destination: Destination, tables: Sequence[CapturedTable]) -> list[Subscription]:
@@ -99,18 +97,6 @@ def has_other_topics(destination: Destination, subscriptions: Sequence[Subscript
     return any(
         not any(is_table_pattern(pattern, each.table) for each in subscriptions) for pattern in destination.topics
     )
-
-
-def is_delete(template: RequestTemplate, destination: Destination) -> bool:
-    """Whether a request evidently deletes a document. Some document stores use a POST to a path such as `/delete`."""
-    if template.method == "DELETE":
-        return True
-    if template.body is None or not is_delete_path(template.path):
-        return False
-    if is_document_delete(append_path(destination.url, template.path)):
-        return True
-    branches = (branch for entry in destination.requests for branch in entry.branches.values())
-    return any(is_document_request(each.method, append_path(destination.url, each.path)) for each in branches)
 
 
 def is_table_pattern(pattern: str, table: CapturedTable) -> bool:

@@ -1,11 +1,14 @@
-"""`relay check` warns if a `requests` entry requires a field that a subscribed relay event lacks."""
+"""`relay check` reports if a `requests` entry requires a field that a subscribed relay event lacks."""
 
 import json
 import re
 
 import pytest
 
-from relay.config import warnings
+from relay.operator.check.event_fields import check_event_fields
+from tests.support.config_loading import loaded
+
+__all__ = ["loaded"]  # fixture
 
 COUNT = {"body": {"text": "{$.data.count} dead"}}
 FIRST_JOB = {"body": ["{$.data.job_ids[0]}"]}
@@ -15,12 +18,34 @@ IS_BILLING = {"path": "$.destination", "eq": "billing-eu"}
 
 
 @pytest.fixture
-def warnings_for(loaded):
+def results_for(loaded):
     def run(topics, requests, **settings):
         chat = {"url": "https://chat.example/", "signed": False, "topics": topics, "requests": requests, **settings}
-        return warnings(loaded(json.dumps({"destinations": {"chat": chat}})))
+        [destination] = loaded(json.dumps({"destinations": {"chat": chat}})).resolved_destinations()
+        return list(check_event_fields(destination))
 
     return run
+
+
+@pytest.fixture
+def warnings_for(results_for):
+    return lambda *arguments, **settings: [each.sentence for each in results_for(*arguments, **settings)]
+
+
+@pytest.mark.parametrize(
+    ("topic", "entry", "level"),
+    [
+        ("relay.job.*", COUNT, "fault"),
+        ("relay.job.*", {"when": {"path": "$.data.count", "gt": 1}, "otherwise": {}}, "fault"),
+        ("relay.job.*", {"when": IS_DEAD, "otherwise": COUNT}, "fault"),
+        ("relay.job.*", {"body": ["{$.nope}"], "when": IS_BILLING, "otherwise": {}}, "fault"),
+        ("relay.ping", COUNT, "fault"),
+        ("relay.job.*", {**COUNT, "when": IS_BILLING, "otherwise": {}}, "warning"),
+        ("relay.operation", FIRST_JOB, "warning"),
+    ],
+)
+def test_missing_field_is_a_fault_only_if_dead_letters_are_certain(results_for, topic, entry, level):
+    assert [each.level for each in results_for([topic], {topic: entry})] == [level]
 
 
 def summary(warning):

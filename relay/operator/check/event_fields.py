@@ -1,27 +1,28 @@
-"""Warns if a `requests` template requires a field that is missing from a relay event that the destination receives.
+"""Finds `requests` templates that require a field that is missing from a relay event that the destination receives.
 
 Relay events are the jobs that the relay itself emits, such as `relay.job.dead`. A destination's `filter` or an entry's
 `when` can prevent an event from reaching a template, so both are evaluated on the examples in
 `relay.config.event_examples`:
 
-- If no event of a topic has the field, the warning appears unless the conditions exclude the whole topic.
-- If only some events lack the field, the warning appears if an example without the field satisfies the conditions.
+- If no event of a topic has the field, that is reported unless the conditions exclude the whole topic. It is a fault if
+  no event of the topic can be sent, or if the request can be built for no event.
+- If only some events lack the field, a warning appears if an example without the field satisfies the conditions.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Literal, NamedTuple
 
-from relay.config.destinations import DestinationSettings
 from relay.config.event_examples import ExampleEvent, example_events
-from relay.config.resolve import resolve_requests
 from relay.model.body import BodyField
-from relay.model.destination import RequestTemplate
+from relay.model.destination import Destination, RequestTemplate
 from relay.model.endpoints import is_endpoint
 from relay.model.filter import Condition, Contains, Exists, JsonPath, Junction, OneOf, Predicate, Prefix
+from relay.operator.check_result import CheckResult
 from relay.rules.matching.filters import matches_predicate, missing_paths, possible_results
 from relay.rules.matching.json_path import format_path
 from relay.rules.matching.topics import EVENT_TOPICS, matches
+from relay.rules.requests.coverage import find_unsendable
 from relay.rules.requests.method_and_path import PING_TOPIC, field_names, find_template, path_values
 from relay.text.counts import join_names
 from relay.text.escaping import printable
@@ -60,40 +61,51 @@ class _RequiredField(NamedTuple):
         return self.name if self.setting == "when" else f"{{{self.name}}}"
 
 
-def missing_event_fields(name: str, settings: DestinationSettings) -> Iterator[str]:
-    """Yields a warning for each required field that may be missing from a relay event sent to this destination."""
-    templates = resolve_requests(settings)
-    if not templates:
+def check_event_fields(destination: Destination) -> Iterator[CheckResult]:
+    """Yields a result for each required field that may be missing from a relay event sent to this destination."""
+    if not destination.requests:
         return
-    conditions = (settings.filter.predicate,) if settings.filter else ()
-    affected = defaultdict[tuple[str, _RequiredField], list[str]](list)
-    for topic in EVENT_TOPICS:
-        if matches(settings.topics, topic):
-            entry = find_template(templates, topic)
-            for field, is_always_missing in _missing_fields(entry, list(example_events(topic)), conditions).items():
-                affected[entry.topic, field].append(topic if is_always_missing else f"some {topic}")
+    conditions = (destination.filter.predicate,) if destination.filter else ()
+    affected = defaultdict[tuple[str, _RequiredField], dict[str, bool]](dict)
+    can_build: dict[tuple[str, str], bool] = {}
+    for topic in (each for each in EVENT_TOPICS if matches(destination.topics, each)):
+        entry, examples = find_template(destination.requests, topic), list(example_events(topic))
+        missing = _missing_fields(entry, examples, conditions)
+        for field, is_always_missing in missing.items():
+            affected[entry.topic, field][topic] = is_always_missing
+        for key, _, condition in _branches(entry, conditions):
+            if any(_can_match(condition, example) for example in examples):
+                can_build[key, topic] = not any(is_always for field, is_always in missing.items() if field.key == key)
+    unsendable = find_unsendable(can_build)
     for (pattern, field), topics in affected.items():
+        names = [topic if is_always else f"some {topic}" for topic, is_always in topics.items()]
         alternative = ", or add a separate entry for each of these topics" if pattern.endswith("*") else ""
-        yield printable(
-            f"destinations.{name}.requests.{field.key}.{field.setting} requires {field.text}, which is missing from "
-            f"{join_names(topics, limit=len(EVENT_TOPICS))} events, so they become dead letters: "
+        message = (
+            f"destinations.{destination.name}.requests.{field.key}.{field.setting} requires {field.text}, which is "
+            f"missing from {join_names(names, limit=len(EVENT_TOPICS))} events, so they become dead letters: "
             f"{_FIXES[field.setting]}{alternative} (docs/operate/events.md)"
         )
-    yield from _missing_ping_fields(name, find_template(templates, PING_TOPIC))
+        is_fault = any(
+            is_always and (field.setting == "when" or (field.key, topic) in unsendable)
+            for topic, is_always in topics.items()
+        )
+        yield CheckResult("configuration", "fault" if is_fault else "warning", printable(message))
+    yield from _check_ping_fields(destination.name, find_template(destination.requests, PING_TOPIC))
 
 
-def _missing_ping_fields(name: str, entry: RequestTemplate) -> Iterator[str]:
-    """Yields a warning for each payload field that the ping request requires but a test delivery lacks.
+def _check_ping_fields(name: str, entry: RequestTemplate) -> Iterator[CheckResult]:
+    """Yields a fault for each payload field that the ping request requires but a test delivery lacks.
 
-    A required entity key or tenant needs no warning, because `cross_checks` rejects it.
+    A required entity key or tenant needs no result, because `cross_checks` rejects it.
     """
     ping = ExampleEvent({"type": PING_TOPIC, "destination": name})
     for field in dict.fromkeys(_required_fields(PING_TOPIC, entry)):
         if field.is_missing_from(ping):
-            yield printable(
+            message = (
                 f"destinations.{name}.requests.{PING_TOPIC}.body requires {field.text}, but a test delivery has only "
                 f"{{$.type}} and {{$.destination}}, so `relay ping` fails: {_FIXES['body']}"
             )
+            yield CheckResult("configuration", "fault", printable(message))
 
 
 def _missing_fields(
@@ -115,14 +127,20 @@ def _fields_with_conditions(
     entry: RequestTemplate, examples: list[ExampleEvent], conditions: tuple[Predicate, ...]
 ) -> Iterator[tuple[_RequiredField, Predicate]]:
     """Yields each required field of an entry, with the condition under which an event needs the field."""
-    branches = [conditions]
     if entry.when:
-        when = entry.when.predicate
-        for path in (path for example in examples for path in missing_paths(when, example.payload)):
+        for path in (path for example in examples for path in missing_paths(entry.when.predicate, example.payload)):
             yield _RequiredField(entry.topic, "when", format_path(path), path), Junction("all", conditions)
-        branches = [(*conditions, when), (*conditions, Junction("not", (when,)))]
-    for (key, template), branch in zip(entry.branches.items(), branches, strict=True):
-        yield from ((field, Junction("all", branch)) for field in _required_fields(key, template))
+    for key, template, condition in _branches(entry, conditions):
+        yield from ((field, condition) for field in _required_fields(key, template))
+
+
+def _branches(
+    entry: RequestTemplate, conditions: tuple[Predicate, ...]
+) -> Iterator[tuple[str, RequestTemplate, Predicate]]:
+    """Yields the key and template of each of the entry's requests, with the condition under which it is sent."""
+    extra = [(entry.when.predicate,), (Junction("not", (entry.when.predicate,)),)] if entry.when else [()]
+    for (key, template), branch in zip(entry.branches.items(), extra, strict=True):
+        yield key, template, Junction("all", (*conditions, *branch))
 
 
 def _required_fields(key: str, template: RequestTemplate) -> Iterator[_RequiredField]:
