@@ -103,6 +103,7 @@ nav:
           - schema/README.md
           - docs/deploy/application.md
           - docs/deploy/rollouts.md
+          - docs/deploy/pull-requests.md
           - docs/deploy/sizing.md
           - docs/deploy/kubernetes.md
           - docs/deploy/chart-examples.md

@@ -16,8 +16,8 @@ from relay.cli.multidb.targets import (
 )
 from relay.cli.options import json_option
 from relay.cli.printing import OUTPUT_CONTEXT, scope_commands
-from relay.cli.runner import async_command, load_settings
-from relay.config import Settings
+from relay.cli.runner import DATABASE_META_KEY, async_command, load_settings, unblock_signals
+from relay.config import Settings, load
 from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.multidb.fan_out import Failed
@@ -25,6 +25,7 @@ from relay.operator.check.citus import CitusChecker
 from relay.operator.check.configuration import check_configuration, config_error_results
 from relay.operator.check.database import REACHABLE, check_database
 from relay.operator.check.identities import check_identities
+from relay.operator.check.offline import check_offline
 from relay.operator.check.topic_schemas import check_topic_schemas
 from relay.operator.check_result import CheckResult
 from relay.operator.endpoints.proxy_check import check_proxy
@@ -40,9 +41,12 @@ _LEVELS = ("ok", "warning", "fault")
 @click.option(
     "--schema", is_flag=True, help="Also check for schema drift by comparing the outbox schema with the migrations."
 )
+@click.option(
+    "--offline", is_flag=True, help="Check only the configuration file, without a database, network or secrets."
+)
 @json_option
-@async_command
-async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
+@click.pass_context
+def check(context: click.Context, *, schema: bool, offline: bool, as_json: bool) -> None:
     """Check the configuration and database for problems, and suggest fixes.
 
     The checks cover the configuration, database connection, schema, privileges, clocks and LISTEN/NOTIFY. The command
@@ -52,7 +56,11 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     The output includes the problems (findings) that `relay status` reports. With --json, they are in the `findings`
     key.
 
-    Exits with code 1 if a check fails. Warnings, such as a receiver outage, do not affect the exit code.
+    Exits with code 1 if a check fails, for example if a template makes every job of a topic unsendable. Warnings, such
+    as a receiver outage, do not affect the exit code.
+
+    With --offline, the command validates the file, compares templates and filters with the columns in `captures`, and
+    lists what it could not check. Use it for pull requests.
 
     With multiple databases, the command checks every database, the database list and each server's connection limit. It
     also looks for duplicate idempotency keys among the databases' most recent jobs.
@@ -60,6 +68,28 @@ async def check(context: click.Context, *, schema: bool, as_json: bool) -> int:
     \b
     Example: relay check --json | jq -r 'select(.level != "ok") | .sentence'
     """
+    if not offline:
+        _check_online(schema=schema, as_json=as_json)
+    elif schema or DATABASE_META_KEY in context.meta:
+        raise click.UsageError(
+            "--offline connects to no database, so it cannot be combined with --schema or --database"
+        )
+    else:
+        context.exit(_check_offline(context, as_json=as_json))
+
+
+def _check_offline(context: click.Context, *, as_json: bool) -> int:
+    """Runs without an event loop, which would open a pair of sockets."""
+    unblock_signals()
+    try:
+        settings = load(context.obj, offline=True)
+    except ConfigError as error:
+        return _print_results(config_error_results(error), as_json=as_json)
+    return _print_results(check_offline(settings), as_json=as_json, null_database=settings.databases.is_present)
+
+
+@async_command
+async def _check_online(context: click.Context, *, schema: bool, as_json: bool) -> int:
     try:
         settings = load_settings(context)
     except ConfigError as error:

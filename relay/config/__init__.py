@@ -6,6 +6,7 @@ Loading has these steps:
 - `environment` applies overrides from `RELAY_*` variables. `shared_variables` handles a variable that is both named
   after a setting and used in an `{env: NAME}` reference.
 - `secrets` reads the variables and files that the configuration references.
+- `offline` adapts loading to `relay check --offline`, which reads no secrets.
 - `settings` validates each key, using `sections` and `value_types`, and `cross_checks` validates combinations of keys.
 - `resolve` converts the settings to the `relay.model` objects that the rest of the relay uses.
 
@@ -35,6 +36,7 @@ from relay.config.environment import (
 from relay.config.errors import ConfigOrigin, KeyProblem, validation_problems
 from relay.config.invisible import find_invisible_characters
 from relay.config.library_files import database_file_errors
+from relay.config.offline import is_undecided, public_variables
 from relay.config.resolve import resolve_destination
 from relay.config.secrets import ReferenceResolver, find_env_references
 from relay.config.sections import Section
@@ -50,25 +52,29 @@ DEFAULT_FILE = Path("relay.yaml")
 _KNOWN_KEYS = {*Settings.model_fields, *(key for section in Section.__subclasses__() for key in section.model_fields)}
 
 
-def load(path: Path | None = None, environ: Mapping[str, str] | None = None) -> Settings:
+def load(path: Path | None = None, environ: Mapping[str, str] | None = None, *, offline: bool = False) -> Settings:
     """Returns the settings in the file at `path`, overridden by `environ` (default: the process's environment).
 
     Without `path`, the file is RELAY_CONFIG, or `relay.yaml` if it exists. Raises ConfigError with one line per
     problem. Destination secrets are read here, but an unreadable secret is reported only by
     `Settings.resolved_destinations`, because commands that send no requests do not need it.
+
+    With `offline`, the file must exist, no secret is read, and the settings are usable only for checks.
     """
     environ = os.environ if environ is None else environ
     file = path or Path(environ.get(FILE_VARIABLE) or DEFAULT_FILE)
-    must_exist = path is not None or bool(environ.get(FILE_VARIABLE))
+    must_exist = offline or path is not None or bool(environ.get(FILE_VARIABLE))
     if not (must_exist or file.exists()):
         return _build_settings({}, ConfigOrigin(), environ)
     text = yaml_file.read_text(file)
+    environ = public_variables(environ, Settings) if offline else environ
     invisible = tuple(f"{file}:{line}: {message}" for line, message in find_invisible_characters(text))
     try:
         if isinstance(parsed := _parse_cached(str(file), text), str):
             raise ConfigError(parsed)
         content, origin = parsed
-        return _build_settings(content, replace(origin, text=text, warnings=(*invisible, *origin.warnings)), environ)
+        origin = replace(origin, text=text, warnings=(*invisible, *origin.warnings), is_offline=offline)
+        return _build_settings(content, origin, environ)
     except ConfigError:
         if not invisible:
             raise
@@ -113,9 +119,15 @@ def _build_settings(content: Mapping[str, Any], origin: ConfigOrigin, environ: M
     env_references = [*find_env_references(content), *find_env_references(full_environment())]
     reference_only = reference_only_variables(env_references, full_environment.overrides)
     environment = Environment(Settings, {name: value for name, value in environ.items() if name not in reference_only})
-    references = ReferenceResolver(environ)
+    references = ReferenceResolver(environ, offline=origin.is_offline)
     raw = references.resolve(environment.override(content))
-    origin = replace(origin, content=content, variables=environment.overrides, secret_files=references.files)
+    origin = replace(
+        origin,
+        content=content,
+        variables=environment.overrides,
+        secret_files=references.files,
+        unread_secrets=frozenset(references.unread),
+    )
     if problems := [*environment.problems(), *variable_conflicts(env_references, full_environment.overrides)]:
         raise origin.error(problems)
     referenced = references.variables | {name for _, name in find_env_references(content)}
@@ -128,7 +140,7 @@ def _build_settings(content: Mapping[str, Any], origin: ConfigOrigin, environ: M
 
 
 def _validate(raw: dict[str, Any], origin: ConfigOrigin) -> Settings:
-    problems = _check_database_is_set(raw)
+    problems = [problem for problem in _check_database_is_set(raw) if not is_undecided(problem, origin)]
     try:
         settings = Settings(**raw).set_origin(origin)
     except ValidationError as error:

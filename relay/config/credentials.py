@@ -17,15 +17,18 @@ from relay.rules.requests.headers import header_error
 from relay.rules.requests.signing import signing_key
 
 
-def resolve(name: str, settings: DestinationSettings, path: KeyPath, problems: list[KeyProblem]) -> dict[str, Any]:
+def resolve(
+    name: str, settings: DestinationSettings, path: KeyPath, problems: list[KeyProblem], *, needs_sdk: bool
+) -> dict[str, Any]:
     """Returns the credentials as keyword arguments for `model.Destination`. Appends any errors to `problems`."""
-    return _CredentialReader(problems).destination(name, settings, path)
+    return _CredentialReader(problems, needs_sdk=needs_sdk).destination(name, settings, path)
 
 
 class _CredentialReader:
     """Reads a destination's secrets, and records a problem for each unusable secret."""
 
-    def __init__(self, problems: list[KeyProblem]) -> None:
+    def __init__(self, problems: list[KeyProblem], *, needs_sdk: bool) -> None:
+        self._needs_sdk = needs_sdk
         self._problems = problems
 
     def destination(self, name: str, settings: DestinationSettings, path: KeyPath) -> dict[str, Any]:
@@ -91,7 +94,7 @@ class _CredentialReader:
         if auth.oauth2 is not None:
             return self._oauth2(auth.oauth2, (*path, "oauth2"))
         identity = _cloud_identity(auth, url)
-        if identity is not None and (error := missing_extra_error(identity.cloud)):
+        if identity is not None and self._needs_sdk and (error := missing_extra_error(identity.cloud)):
             self._problems.append(KeyProblem((*path, identity.cloud), error))
         return identity
 

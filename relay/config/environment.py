@@ -15,7 +15,7 @@ from relay.config.yaml_file import MAX_DEPTH
 
 PREFIX = "RELAY_"
 FILE_VARIABLE = "RELAY_CONFIG"
-_SECRET_KEYS = {
+SECRET_KEYS = {
     "dsn",
     "listen_dsn",
     "password",
@@ -64,7 +64,7 @@ class Environment(EnvSettingsSource):
             if isinstance(file_values, dict):  # pydantic rejects other types later
                 secrets = {
                     key: from_variable(self.overrides[section, key], self._environ)
-                    for key in values.keys() & _SECRET_KEYS
+                    for key in values.keys() & SECRET_KEYS
                 }
                 raw[section] = {**file_values, **values, **secrets}
         return raw
@@ -72,7 +72,7 @@ class Environment(EnvSettingsSource):
     def problems(self) -> Iterator[KeyProblem]:
         """Yields a problem for each variable that is not UTF-8. Secrets are skipped: `from_variable` checks them."""
         for path, name in self.overrides.items():
-            if not is_utf8(self._environ[name]) and path[-1] not in _SECRET_KEYS:
+            if not is_utf8(self._environ[name]) and path[-1] not in SECRET_KEYS:
                 yield KeyProblem(path, "is not UTF-8 text")
 
 

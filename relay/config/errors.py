@@ -88,6 +88,7 @@ class ConfigOrigin:
     - `lines`: the line number of each key.
     - `variables`: the environment variable that overrides each key.
     - `secret_files`: the secret that was read from each referenced file.
+    - `is_offline`: whether secrets and certificates are left unread. `unread_secrets` has the secrets' sources.
     - `warnings`: likely mistakes that were found during loading.
     """
 
@@ -98,6 +99,8 @@ class ConfigOrigin:
     text: str = field(default="", repr=False)
     content: Mapping[str, Any] = field(default_factory=dict, repr=False)
     warnings: tuple[str, ...] = ()
+    is_offline: bool = False
+    unread_secrets: frozenset[str] = frozenset()
 
     def error(self, problems: Iterable[KeyProblem]) -> ConfigError:
         """Returns a ConfigError with one line per problem. A problem that several destinations inherit appears once."""

@@ -46,10 +46,15 @@ _CONVERTED_ENDPOINT_FIELDS = {
 }
 
 
-def resolve_destination(name: str, settings: DestinationSettings, problems: list[KeyProblem]) -> model.Destination:
-    """Builds a `model.Destination`. Appends to `problems` for each unusable secret, header or file."""
+def resolve_destination(
+    name: str, settings: DestinationSettings, problems: list[KeyProblem], *, offline: bool = False
+) -> model.Destination:
+    """Builds a `model.Destination`. Appends to `problems` for each unusable secret, header or file.
+
+    If `offline` is true, this machine need not have the destination's TLS files or cloud SDK.
+    """
     path: KeyPath = ("destinations", name)
-    files = [(key, file) for key, file in settings.tls if key.endswith("_file") and file]
+    files = [(key, file) for key, file in settings.tls if key.endswith("_file") and file and not offline]
     for key, file in files:
         if error := _file_error(file):
             problems.append(KeyProblem((*path, "tls", key), error))
@@ -57,7 +62,7 @@ def resolve_destination(name: str, settings: DestinationSettings, problems: list
     copied = {key: value for key, value in settings if key not in _CREDENTIAL_FIELDS | _CONVERTED_FIELDS}
     return model.Destination(
         name=name,
-        **credentials.resolve(name, settings, path, problems),
+        **credentials.resolve(name, settings, path, problems, needs_sdk=not offline),
         proxy=_resolve_proxy(settings, (*path, "proxy"), problems),
         retry=_retry_policy(settings.retry),
         early_off_by=_keys_disabling_early_tries(settings.retry),

@@ -11,6 +11,9 @@ from relay.config.errors import KeyPath, is_in_body, is_in_schema, path_in_reque
 
 REFERENCE_SYNTAX = "{env: NAME} or {file: PATH}"
 MAX_SECRET_BYTES = 65_536
+#: The `error` of a secret that an offline load has left unread.
+NOT_READ = "is not read offline"
+_VARIABLE_NAME = r"[\w.-]+"
 _BOM = "\ufeff"
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
 #: Matches a variable in shell, Compose or Kubernetes syntax, such as ${NAME}. The relay does not expand these.
@@ -71,9 +74,14 @@ def secret_text(value: str | Secret) -> str:
 
 
 class ReferenceResolver:
-    """Replaces `{env: NAME}` and `{file: PATH}` references with secrets, and records the variables and files read."""
+    """Replaces `{env: NAME}` and `{file: PATH}` references with secrets, and records the variables and files read.
 
-    def __init__(self, environ: Mapping[str, str]) -> None:
+    If `offline` is true, nothing is read, and `unread` lists the secrets' sources.
+    """
+
+    def __init__(self, environ: Mapping[str, str], *, offline: bool = False) -> None:
+        self._is_offline = offline
+        self.unread: set[str] = set()
         self.variables: set[str] = set()
         self.files: dict[str, str] = {}
         # Cached because YAML aliases can repeat a reference thousands of times.
@@ -88,6 +96,8 @@ class ReferenceResolver:
             return value
         if _may_be_reference(value, path):
             match value:
+                case {"env": str(name)} | {"file": str(name)} if self._is_offline:
+                    return self._leave_unread(next(iter(value)), name)
                 case {"env": str(name)}:
                     self.variables.add(name)
                     return self._from_variable(name)
@@ -96,6 +106,12 @@ class ReferenceResolver:
                     self.files.setdefault(name, secret.get_secret_value())
                     return secret
         return {key: self.resolve(item, (*path, key)) for key, item in value.items()}
+
+    def _leave_unread(self, kind: str, name: str) -> Secret:
+        if error := _name_error(name, _VARIABLE_NAME) if kind == "env" else _name_error(name):
+            return Secret(kind, error=error)
+        self.unread.add(f"{kind} {name}")
+        return Secret(f"{kind} {name}", error=NOT_READ)
 
 
 def find_secrets(value: object, path: KeyPath = ()) -> Iterator[tuple[KeyPath, Secret]]:
@@ -142,7 +158,7 @@ def from_option(text: str) -> Secret:
 
 def from_variable(name: str, environ: Mapping[str, str]) -> Secret:
     """Returns the secret in an environment variable."""
-    if name not in environ and (error := _name_error(name, r"[\w.-]+")):
+    if name not in environ and (error := _name_error(name, _VARIABLE_NAME)):
         return Secret("environment", error=error)
     raw = environ.get(name, "")
     text = _strip_editor_artifacts(raw)

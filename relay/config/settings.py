@@ -12,6 +12,7 @@ from relay.config.destinations import Defaults, DestinationSettings
 from relay.config.endpoints.section import EndpointsSection
 from relay.config.errors import ConfigOrigin, KeyPath, KeyProblem
 from relay.config.multidb.section import DatabasesSection
+from relay.config.offline import is_undecided
 from relay.config.portal import PortalSection, resolve_portal
 from relay.config.resolve import (
     resolve_destination,
@@ -216,6 +217,7 @@ class Settings(BaseSettings):
         If there are problems, raises ConfigError unless `replica.skip_broken_destinations` is set, every problem is
         specific to one destination, and at least one valid destination remains.
         """
+        problems = self._decided(problems)
         names = {problem.destination for problem in problems}
         remaining = {name: section for name, section in self.destinations.items() if name not in names}
         if problems and (None in names or not remaining or not self.replica.skip_broken_destinations):
@@ -224,9 +226,15 @@ class Settings(BaseSettings):
 
     def _resolve_destinations(self) -> tuple[tuple[model.Destination, ...], tuple[KeyProblem, ...]]:
         problems: list[KeyProblem] = []
-        resolved = [resolve_destination(name, section, problems) for name, section in self.destinations.items()]
-        usable = self.skip_broken(problems).destinations
-        return tuple(destination for destination in resolved if destination.name in usable), (*self._broken, *problems)
+        resolved = [
+            resolve_destination(name, section, problems, offline=self._origin.is_offline)
+            for name, section in self.destinations.items()
+        ]
+        usable, skipped = self.skip_broken(problems).destinations, (*self._broken, *self._decided(problems))
+        return tuple(destination for destination in resolved if destination.name in usable), skipped
+
+    def _decided(self, problems: Sequence[KeyProblem]) -> list[KeyProblem]:
+        return [problem for problem in problems if not is_undecided(problem, self._origin)]
 
     def resolved_endpoints(self) -> EndpointPolicy | None:
         """Returns the endpoint policy with its encryption keys loaded, or None if there is no `endpoints` section.

@@ -33,7 +33,7 @@ def warnings(settings: Settings) -> list[str]:
     general = [
         *settings.origin.warnings,
         *_suspicious_secrets(settings),
-        *tls_file_errors(settings, os.environ),
+        *(() if settings.origin.is_offline else tls_file_errors(settings, os.environ)),
         *_connection_string_warnings(settings),
         *_unexpanded_variables(settings),
     ]
@@ -48,7 +48,8 @@ def warnings(settings: Settings) -> list[str]:
         *_mislabeled_bodies(settings),
         *_unstored_responses(settings),
         *_short_lease(settings),
-        *_unusable_tokens(settings),
+        # The container image and the Helm chart set web.port with a variable.
+        *(() if settings.origin.is_offline else _unusable_tokens(settings)),
         *overlap_warnings(settings.destinations),
     ]
 

@@ -30,26 +30,26 @@ from relay.text.times import exact_duration
 
 
 def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[Destination, ...]]:
-    """Returns the check results and the configured destinations. Returns no destinations if resolving them fails."""
+    """Returns the check results and the configured destinations. Returns no destinations if resolving them fails.
+
+    For settings that were loaded offline, skips the checks that depend on secrets, other files or this machine.
+    """
     destinations: tuple[Destination, ...] = ()
+    is_online = not settings.origin.is_offline
     try:
-        settings = settings.load_auth_code(Sender().authenticators.load)
+        settings = settings.load_auth_code(Sender().authenticators.load) if is_online else settings
         destinations = settings.resolved_destinations()
-        settings.resolved_tokens()
-        settings.resolved_endpoints()
-        settings.resolved_portal()
-        Sender().load_tls_files(destinations)
+        if is_online:
+            _check_other_secrets(settings, destinations)
         summary = f"{_describe_destinations(settings, destinations)}; {_describe_timeouts(settings)}"
         results = [CheckResult("configuration", "ok", summary), *_check_skipped_destinations(settings)]
     except ConfigError as error:
         results = config_error_results(error)
     results += [CheckResult("configuration", "warning", message) for message in warnings(settings)]
     results += _check_client_parameters(settings)
-    results += [*_check_connections(settings, destinations), _check_memory(settings, destinations)]
-    results += _check_ca_certificates(settings, destinations)
-    results += check_destination_certificates(destinations, time.time())
-    results += check_database_certificates(settings, time.time())
-    results += [*_check_tls_speed(settings), *_check_sleep(settings), *_check_early_tries(settings)]
+    if is_online:
+        results += _check_machine(settings, destinations)
+    results += _check_early_tries(settings)
     results += [note for destination in destinations for note in _destination_notes(destination)]
     for destination in destinations:
         results += [
@@ -65,6 +65,25 @@ def check_configuration(settings: Settings) -> tuple[list[CheckResult], tuple[De
 def config_error_results(error: ConfigError) -> list[CheckResult]:
     """Returns one failed check result per line of the error message."""
     return [CheckResult("configuration", "fault", line) for line in str(error).splitlines()]
+
+
+def _check_other_secrets(settings: Settings, destinations: tuple[Destination, ...]) -> None:
+    """Raises ConfigError if a web token, an encryption key, the portal's logo or a TLS file is unusable."""
+    settings.resolved_tokens()
+    settings.resolved_endpoints()
+    settings.resolved_portal()
+    Sender().load_tls_files(destinations)
+
+
+def _check_machine(settings: Settings, destinations: Sequence[Destination]) -> Iterator[CheckResult]:
+    """Yields the results that depend on this machine's limits, files and variables."""
+    yield from _check_connections(settings, destinations)
+    yield _check_memory(settings, destinations)
+    yield from _check_ca_certificates(settings, destinations)
+    yield from check_destination_certificates(destinations, time.time())
+    yield from check_database_certificates(settings, time.time())
+    yield from _check_tls_speed(settings)
+    yield from _check_sleep(settings)
 
 
 def _check_skipped_destinations(settings: Settings) -> Iterator[CheckResult]:

@@ -1,5 +1,6 @@
 """The part of `relay check` that validates each topic's JSON Schema and example."""
 
+from pathlib import Path
 from typing import Any, Literal
 
 from relay.config import Settings
@@ -19,7 +20,9 @@ _NO_EXAMPLE = (
 
 def check_topic_schemas(settings: Settings) -> list[CheckResult]:
     """Returns a result for each mistake in a schema or example, or else a summary. Returns nothing without schemas."""
-    topics, describe = settings.endpoints.topics, settings.origin.format_problem
+    absent = absent_schema_files(settings)
+    topics = {name: entry for name, entry in settings.endpoints.topics.items() if name not in absent}
+    describe = settings.origin.format_problem
     report = inspect_schemas(topics)
     schemas = report.schemas
     examples = {name: topics[name].example for name in schemas if topics[name].example is not None}
@@ -36,6 +39,14 @@ def check_topic_schemas(settings: Settings) -> list[CheckResult]:
             )
     summary = f"validated {pluralize(len(schemas), 'schema')} and {pluralize(len(examples), 'example')}"
     return results if results or not schemas else [CheckResult(_SUBJECT, "ok", summary)]
+
+
+def absent_schema_files(settings: Settings) -> dict[str, str]:
+    """Returns the schema files, by topic, that an offline check skips because only the deployment may have them."""
+    files = {name: (entry.schema or {}).get("file") for name, entry in settings.endpoints.topics.items()}
+    return {
+        name: file for name, file in files.items() if settings.origin.is_offline and file and not Path(file).exists()
+    }
 
 
 def _check_example(

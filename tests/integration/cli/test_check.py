@@ -374,7 +374,7 @@ async def test_check_warns_about_listen_through_a_pooler(
     assert result.code == 0
     level, message = results_by_subject(result)["listen"]
     assert level == "warning"
-    assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}, probably" in message
+    assert f"do not arrive over {key.removeprefix('RELAY_').lower().replace('_', '.', 1)}: if it" in message
     assert results_by_subject(result)["privileges"][0] == "ok"
 
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from relay.errors import ConfigError
 from relay.config import warnings
+from relay.errors import ConfigError
 from relay.operator.check.configuration import check_configuration
 from tests.support.config_loading import Load, LoadErrors
 
