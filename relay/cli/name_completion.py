@@ -16,6 +16,8 @@ import click
 from click.shell_completion import CompletionItem
 lazy from ruamel.yaml import YAML
 
+lazy from relay.text.yaml_scanner import SpecScanner
+
 # Completion does not validate the configuration, so only names that match this pattern are passed to the shell.
 _NAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 
@@ -51,5 +53,7 @@ def _parse_file(file: Path) -> object:
     """Returns the parsed configuration file, or None if it is unreadable or invalid."""
     # ruamel.yaml raises many types of exception, and its errors and warnings quote the file, which may contain secrets.
     with contextlib.suppress(Exception), warnings.catch_warnings(action="ignore"):
-        return YAML(typ="safe", pure=True).load(file)
+        yaml = YAML(typ="safe", pure=True)
+        yaml.Scanner = SpecScanner
+        return yaml.load(file)
     return None

@@ -10,8 +10,9 @@ from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.nodes import MappingNode, Node
 from ruamel.yaml.reader import ReaderError
 from ruamel.yaml.resolver import VersionedResolver
-from ruamel.yaml.scanner import Scanner
 from ruamel.yaml.tag import Tag
+
+from relay.text.yaml_scanner import SpecScanner
 
 INVALID_ESCAPE = "escape sequence that is not a Unicode character; write the character itself"
 LINE_BREAK = re.compile(r"\r\n?|\n")
@@ -19,7 +20,7 @@ _UNSUPPORTED_VERSION = "unsupported version, only %YAML 1.1 and 1.2 are allowed;
 _QUOTE_ANCHOR = 'put text that begins with & in quotes, as in "&"'
 # ruamel.yaml's messages quote the input, so they only select one of these explanations. The first match applies.
 _EXPLANATIONS = {
-    r"character '\\t'|found '\\t'": "indent with spaces, not tabs",
+    "tab in the indentation": "indent with spaces, not tabs",
     "cannot start any token": "put text that begins with @, % or ` in quotes",
     "undefined alias|scanning an alias": (
         'alias (*…) without an anchor (&…); put text that begins with * in quotes, as in "*"'
@@ -36,7 +37,7 @@ _EXPLANATIONS = {
     ),
     "simple key": "the key on line {start} has no colon followed by a space",
     "mapping values": "unexpected colon; check the indentation, or put text that contains a colon in quotes",
-    "": "check the indentation; put text that contains a field in quotes, as well as text that contains a tab",
+    "": "check the indentation; put text that contains a field in quotes",
 }
 
 
@@ -73,7 +74,7 @@ class Limits:
 def parse(text: str, limits: Limits) -> Document:
     """Parses a single YAML document. Raises InvalidYamlError if the text is invalid or contains several documents."""
     yaml = YAML(typ="safe", pure=True)
-    yaml.Scanner, yaml.Resolver = _SpecScanner, _UntaggedResolver
+    yaml.Scanner, yaml.Resolver = SpecScanner, _UntaggedResolver
     composer = _LimitedComposer(yaml, limits)  # registers itself with `yaml`
     try:
         root = yaml.compose(text)
@@ -92,29 +93,6 @@ def parse(text: str, limits: Limits) -> Document:
 def line_at(text: str, index: int) -> int:
     """Returns the 1-based line number of the character at `index`."""
     return len(LINE_BREAK.findall(text, 0, index)) + 1
-
-
-class _SpecScanner(Scanner):
-    """Accepts whitespace that is valid YAML, but that ruamel.yaml rejects."""
-
-    def scan_block_scalar_indentation(self) -> Any:
-        """Accepts a block of text whose first line has only spaces, and fewer than the text's indentation."""
-        breaks, indent, end_mark = [], 0, self.reader.get_mark()
-        while self.reader.peek() in " \r\n\x85\u2028\u2029":
-            if self.reader.peek() == " ":
-                self.reader.forward()
-                indent = max(indent, self.reader.column)
-            else:
-                breaks.append(self.scan_line_break())
-                end_mark = self.reader.get_mark()
-        return breaks, indent, end_mark
-
-    def scan_to_next_token(self) -> None:
-        """Accepts a tab after a colon or a value, and not only in brackets and braces."""
-        super().scan_to_next_token()
-        while self.reader.peek() == "\t" and not self.allow_simple_key:  # where a key may start, a tab is indentation
-            self.reader.forward()
-            super().scan_to_next_token()
 
 
 class _UntaggedResolver(VersionedResolver):

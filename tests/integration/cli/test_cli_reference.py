@@ -65,8 +65,9 @@ async def test_shell_completion_offers_the_configured_destinations(run_relay: Re
         '{\n\t"destinations": {\n\t\t"billing": {"url": "https://billing.example/"}\n\t}\n}',
         "destinations:\n  billing: {url: 'https://billing.example/', egress: [::1]}",
         "destinations:\n  <<: {billing: {url: 'https://billing.example/'}}",
+        "destinations:\n\t# ours\n  billing: {url: 'https://billing.example/'}",
     ],
-    ids=["JSON with tabs", "an IPv6 address", "a merge key"],
+    ids=["JSON with tabs", "an IPv6 address", "a merge key", "a comment after a tab"],
 )
 async def test_shell_completion_finds_destinations_in_any_supported_configuration_syntax(
     run_relay: Relay, tmp_path: Path, text: str

@@ -1,5 +1,7 @@
 """YAML tags, directives, anchors and numbers. Errors give the line number but never the value."""
 
+import json
+
 import pytest
 
 from relay.config import yaml_file
@@ -46,7 +48,10 @@ LEVEL = "log:\n  level: "
             "log:\n  {level: hunter2,hunter2}",
             "2: key without a colon; put text that contains a comma in quotes",
         ),
-        *((f'{LEVEL}"hunter2{escape}"', f"2: {ESCAPE}") for escape in ("\\U00110000", "\\UFFFFFFFF", "\\ud800")),
+        *(
+            (f'{LEVEL}"hunter2{escape}"', f"2: {ESCAPE}")
+            for escape in ("\\U00110000", "\\UFFFFFFFF", "\\ud800", "\\udf89\\ud83c")
+        ),
         (f'{LEVEL}"hunter2\\q"', "2: not YAML: invalid escape sequence; double the backslash, or use single quotes"),
         (f'{LEVEL}"hunter2\nweb: 1', "3: not YAML: the quote on line 2 is not closed"),
         (f"{LEVEL}a\n  hunter2: b\nhunter2\nweb: 1", "5: not YAML: the key on line 4 has no colon followed by a space"),
@@ -208,6 +213,55 @@ def test_text_that_other_parsers_convert_stays_text(loaded: Load, head, written)
 @pytest.mark.parametrize("line", ["level:\tdebug", "level: debug\t", "level: debug\t\t# why", "level: 'debug' \t"])
 def test_tab_after_a_colon_or_value_is_accepted(loaded: Load, line):
     assert loaded(f"log:\n  {line}\n  format: json").log.level == "debug"
+
+
+@pytest.mark.parametrize("value", ["debug", "'debug'", "debug # why"])
+@pytest.mark.parametrize("line", ["\t", "    \t", "\t \r", "\t# why", "  \t# why: because", "\t\n\t#\n\t"])
+def test_blank_line_or_comment_may_contain_tabs(loaded: Load, value, line):
+    settings = loaded(f"{line}\nlog:\n{line}\n  level: {value}\n{line}\n  format: text\n{line}".encode())
+    assert (settings.log.level, settings.log.format) == ("debug", "text")
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("a: x\ty \tz", "x\ty \tz"),
+        ("a: [x\ty]", ["x\ty"]),
+        ("a\t: x", "x"),
+        ("{a\t:x}", "x"),
+        ("a:\n \tx", "x"),
+        ("a:\n-\tx", ["x"]),
+        ("a: x\t\n \ty\n \t\n z", "x y\nz"),
+        ("a: !!str\t1", "1"),
+        ("a: |-\t# why\n  x\n  \t# text", "x\n\t# text"),
+        ("%YAML\t1.2\t# why\n---\t\na: x", "x"),
+        ('\t{\n\t"a":\t"x"\n}\n\t', "x"),
+    ],
+)
+def test_tab_may_replace_a_space_that_is_not_indentation(text, value):
+    assert yaml_file.parse_mapping("relay.yaml", text, ())[0] == {"a": value}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a:\n\tx",
+        "a:\n  \tb: x",
+        "a: x\n\ty",
+        "a: x\n\tb: y",
+        "a:\n \t- x",
+        "a:\n-\tb: x",
+        "a: |\n\t# Heading",
+    ],
+)
+def test_tab_in_the_indentation_is_rejected(refused: LoadErrors, text):
+    assert refused(text.encode()) == ["relay.yaml:2: not YAML: indent with spaces, not tabs"]
+
+
+@pytest.mark.parametrize("indent", [None, 2, "\t"])
+def test_json_escapes_keep_their_meaning(indent):
+    content = {"\N{PARTY POPPER}": ["Paid \N{PARTY POPPER}\U0010ffff", "\ufeffé\u2028\t\\ud83c"]}
+    assert yaml_file.parse_mapping("relay.yaml", json.dumps(content, indent=indent), ())[0] == content
 
 
 @pytest.mark.parametrize("blank", ["  \n", "\n   \n", " \r\n  \r\n"])
