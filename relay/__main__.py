@@ -14,6 +14,8 @@ DEFERRED_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGHUP})
 def main() -> None:
     """Runs the command line and ends the process with its exit code."""
     signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
+    # The relay may inherit PYTHON_LAZY_IMPORTS=all from an application. Libraries rely on the side effects of imports.
+    sys.set_lazy_imports("normal")
     try:
         # Imports and deliveries create no cyclic garbage. Collections at the default threshold would only waste CPU
         # time. runtime/garbage.py bounds other garbage.

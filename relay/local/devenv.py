@@ -89,6 +89,7 @@ def psql(*arguments: str) -> None:
 
 def main() -> None:
     """Runs psql if the first argument is `psql`, and the development environment otherwise."""
+    sys.set_lazy_imports("normal")  # overrides PYTHON_LAZY_IMPORTS, as `relay.__main__` does
     unset_libpq_variables()
     if sys.argv[1:2] == ["psql"]:
         psql(*sys.argv[2:])
