@@ -88,15 +88,20 @@ def is_at_capacity(endpoint: EndpointCondition) -> bool:
 
 def explain_wait(endpoint: EndpointCondition) -> str:
     """Returns one sentence that explains why the endpoint's jobs are waiting."""
+    causes = [_describe_endpoint(endpoint)]
+    if endpoint.blocking_job is not None:
+        causes.append("a job has failed permanently and blocks the later jobs of its entity; resend or skip it")
+    return "; ".join(filter(None, causes)) or _describe_next_jobs(endpoint)
+
+
+def _describe_endpoint(endpoint: EndpointCondition) -> str | None:
     if is_at_capacity(endpoint) and endpoint.learned:
         return f"the endpoint is at capacity, so each replica sends it {format_learned_limit(endpoint.learned)}"
     if phrase := blocked_reason(endpoint):
         return f"the endpoint {phrase}"
     if endpoint.failing_since is not None:
         return f"the endpoint {_describe_failure(endpoint)}"
-    if endpoint.blocking_job is not None:
-        return "a job has failed permanently and blocks the later jobs of its entity; resend or skip it"
-    return _describe_next_jobs(endpoint)
+    return None
 
 
 def _describe_next_jobs(endpoint: EndpointCondition) -> str:
@@ -114,7 +119,8 @@ def _describe_failure(endpoint: EndpointCondition) -> str:
     reason = f" ({endpoint.failing_why})" if endpoint.failing_why else ""
     at = next_try_at(endpoint)
     when = "with the next job" if at is None else "due now" if at <= endpoint.now else f"at {format_time(at)}"
+    others = "" if endpoint.blocking_job is None else " for entities that are not blocked"
     untried = ", and new jobs may be sent sooner" if endpoint.sifts else ""
     retried = endpoint.retried_topics
     topics = f", so far for {format_topics(retried)}" if endpoint.sifts and retried else ""
-    return f"has been failing{since}{reason}{topics}; the next try is {when}{untried}"
+    return f"has been failing{since}{reason}{topics}; the next try{others} is {when}{untried}"

@@ -70,6 +70,8 @@ async def resend(
     nothing is sent unless you pass --with-later or --force. Use --dry-run to count a range's jobs first. The
     exit code is 5 if any job is skipped.
 
+    If the receiver deduplicates, pause the endpoint before its backup is restored, and resume it after the resend.
+
     Resent jobs count toward the tenant's endpoints.resends_per_hour limit. That limit does not apply to
     `relay dead redrive`.
 

@@ -31,6 +31,12 @@ async def load_position(scope: TenantScope, name: str) -> ResendPosition | None:
     return rows[0].into(ResendPosition) if rows else None
 
 
+async def clear_position(scope: TenantScope, name: str) -> None:
+    """Forgets the endpoint's unfinished resend, if any. The caller must check that the tenant owns `name`."""
+    if position := await load_position(scope, name):
+        await save_position(scope, name, position.fields, None)
+
+
 async def load_revision(scope: TenantScope, name: str) -> str:
     """Returns a text that each change and resend of the endpoint alters. The caller must check the tenant, too."""
     [row] = await scope.database.fetch("endpoint_revision", {"name": name})

@@ -13,6 +13,7 @@ from relay.database.schema.endpoints import translate_endpoint_errors
 from relay.endpoints.scope import TenantScope, parse_id_cursor
 from relay.engine.resend import store as resends
 from relay.operator.endpoints import resending, resending_delivered
+from relay.operator.endpoints.resend_position import clear_position
 
 #: If an endpoint has this number of unfinished jobs, a stop scans all of the tenant's jobs instead of searching them.
 UNFINISHED_CAP = 100_000
@@ -52,6 +53,9 @@ async def stop_all(
             results.append(await _stop_batch(scope, name, batch, force=force, dry_run=dry_run))
             if len(results) > max_batches:
                 break
+    if not dry_run:
+        # Stopping a job clears the position too, but every job that was queued may already have been delivered.
+        await clear_position(scope, name)
     stopped, finishing, running = map(sum, zip(*results, strict=True))
     return StoppedResend(stopped, running, str(after) if after else None, finishing)
 

@@ -6,7 +6,7 @@ from typing import Literal
 
 from relay.text.times import format_time
 
-WarningCode = Literal["incomplete_history", "unsubscribed", "resent_earlier"]
+WarningCode = Literal["incomplete_history", "unsubscribed", "resent_earlier", "failed_events"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +29,7 @@ class RangeSummary:
     earliest: datetime | None
     skips_unsubscribed: bool
     redelivered_since: datetime | None
+    failed: int
 
     @property
     def history_start(self) -> datetime | None:
@@ -54,4 +55,7 @@ class RangeSummary:
                 f"start the range at {format_time(self.redelivered_since)}"
             )
             warnings.append(ResendWarning("resent_earlier", text))
+        if self.failed:
+            text = "some events in this range failed and were never delivered; resend the dead letters separately"
+            warnings.append(ResendWarning("failed_events", text))
         return warnings

@@ -127,6 +127,7 @@ class _Scan:
             earliest=min(filter(None, (batch.earliest for batch in batches)), default=None),
             skips_unsubscribed=any(batch.skips_unsubscribed for batch in batches),
             redelivered_since=min(filter(None, (batch.redelivered_since for batch in batches)), default=None),
+            failed=sum(batch.failed for batch in batches),
         )
 
     def is_exceeded_by(self, plan: EntityPlan) -> bool:

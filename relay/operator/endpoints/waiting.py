@@ -1,9 +1,9 @@
-"""Finds an endpoint's blocked entities, and the failed jobs that block them."""
+"""Finds what an endpoint is waiting for: the failed jobs that block its entities, and its requests in progress."""
 
 from typing import NamedTuple
 
 from relay.endpoints.scope import TenantScope
-from relay.operator.endpoints.history import EndpointJob, find_jobs
+from relay.operator.endpoints.history import EndpointJob, JobFilter, find_jobs, list_jobs
 from relay.operator.endpoints.viewing import Endpoint
 
 #: The maximum number of entities or jobs returned.
@@ -26,6 +26,9 @@ async def blocked_entities(scope: TenantScope, endpoint: Endpoint) -> list[Block
         ("endpoint_holders", {"name": endpoint.name, "batch_size": _SCAN_SIZE, "limit": MAX_RESULTS})
     )
     jobs = await find_jobs(scope, [row.id for row in holders])
+    # A retry cannot unblock an entity that also has a dead letter.
+    dead_keys = {job.entity_key for job in jobs if job.status == "dead"}
+    jobs = [job for job in jobs if job.status == "dead" or job.entity_key not in dead_keys]
     [counts] = await scope.database.transact(
         ("count_behind", {"ids": [job.id for job in jobs], "cap": BLOCKED_JOBS_CAP})
     )
@@ -41,3 +44,10 @@ async def first_jobs_in_lane(scope: TenantScope, job: EndpointJob) -> list[Endpo
     lane = {"destination": job.endpoint, "entity_key": job.entity_key, "limit": MAX_RESULTS}
     [rows] = await scope.database.transact(("lane_first_jobs", lane))
     return (await find_jobs(scope, [row.id for row in rows], by_position=True))[::-1]
+
+
+async def is_still_sending(scope: TenantScope, endpoint: Endpoint) -> bool:
+    """Returns whether a paused or disabled endpoint still has requests in progress."""
+    if endpoint.state == "active":
+        return False
+    return bool((await list_jobs(scope, JobFilter(endpoint=endpoint.name, status="running"), limit=1)).jobs)

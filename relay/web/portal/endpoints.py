@@ -10,6 +10,7 @@ from relay.web.portal import result_token
 from relay.web.portal.guard import PageRoute
 from relay.web.portal.pages import CHANGE_FAILED_MESSAGE, Pages, conflict_on_error
 from relay.web.portal.request import PortalRequest
+from relay.web.portal.resend_delivered import redirect_to_resend
 
 _RECENT_JOBS_LIMIT = 10
 
@@ -99,9 +100,15 @@ class EndpointPages(Pages):
     async def _pause(self, request: PortalRequest) -> Response:
         with conflict_on_error(CHANGE_FAILED_MESSAGE):
             endpoint = await changes.pause(self.scope(request), request.path_params["endpoint"])
+        if resend_query := request.field("resend"):
+            return redirect_to_resend(request, endpoint.name, resend_query)
         return request.redirect(f"/endpoints/{endpoint.name}")
 
     async def _enable(self, request: PortalRequest) -> Response:
+        stopped = await self.endpoint(request)
+        needs_consent = stopped.state != "active" and not request.field("force")
+        if needs_consent and (url := await self.unfinished_resend_url(request, stopped)):
+            return self.templating.page(request, "resend_unfinished.html", 409, endpoint=stopped, continue_url=url)
         with conflict_on_error(CHANGE_FAILED_MESSAGE):
             endpoint = await changes.resume(self.scope(request), request.path_params["endpoint"])
         return request.redirect(f"/endpoints/{endpoint.name}", done="enabled")

@@ -12,7 +12,6 @@ from relay.errors import NotFoundError
 from relay.model.timeline import DeliveryHistory
 from relay.operator.endpoints import catalog, filtered_jobs, history, resending, retrying, viewing, waiting
 from relay.operator.endpoints.resend_choice import LaterJobsError
-from relay.operator.endpoints.resend_position import load_position
 from relay.operator.timeline.loader import load_records
 from relay.operator.timeline.requests import count_pruned_requests, number_requests
 from relay.web.portal.guard import PageRoute
@@ -169,12 +168,10 @@ class EventPages(Pages):
 
     async def _resend_page(self, request: PortalRequest, since: str, result: resending.Resent | None) -> Response:
         endpoint = await self.endpoint(request)
-        position = await load_position(self.scope(request), endpoint.name)
         return self.templating.page(
             request,
             "resend.html",
-            unfinished=position
-            and {**position.fields, "after": self.keys.encrypt_text(request.tenant_key, position.cursor)},
+            continue_url=await self.unfinished_resend_url(request, endpoint),
             endpoint=endpoint,
             waits=await retrying.find_waits(self.scope(request), endpoint.name),
             since=since,

@@ -13,6 +13,7 @@ from relay.endpoints.scope import TenantScope
 from relay.errors import InvalidFieldError, RelayError
 from relay.model.endpoints import EndpointPolicy
 from relay.operator.endpoints import viewing
+from relay.operator.endpoints.resend_position import load_position
 from relay.text.times import parse_time
 from relay.web.portal.request import PortalRequest
 from relay.web.portal.templating import Templating
@@ -45,6 +46,13 @@ class Pages:
     async def endpoints(self, request: PortalRequest) -> list[viewing.Endpoint]:
         """Returns all endpoints of the tenant."""
         return await viewing.list_endpoints(self.scope(request), with_url=not request.session.read_only)
+
+    async def unfinished_resend_url(self, request: PortalRequest, endpoint: viewing.Endpoint) -> str | None:
+        """Returns the URL that continues the endpoint's resend of delivered events, if one is unfinished."""
+        if (position := await load_position(self.scope(request), endpoint.name)) is None:
+            return None
+        after = self.keys.encrypt_text(request.tenant_key, position.cursor)
+        return request.url(f"/endpoints/{endpoint.name}/resend/delivered", **position.fields, after=after)
 
     def reveal(self, request: PortalRequest, encrypted: str) -> str:
         """Decrypts a job id or cursor. Raises HTTPException 404 unless it was encrypted for this tenant."""

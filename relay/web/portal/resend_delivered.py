@@ -6,11 +6,12 @@ The preview has no editable fields, so the range that a customer confirms is alw
 from dataclasses import dataclass, replace
 from datetime import UTC, timedelta
 
+from starlette.datastructures import QueryParams
 from starlette.exceptions import HTTPException
 from starlette.responses import Response
 
 from relay.errors import QuotaExceededError
-from relay.operator.endpoints import catalog, quota, resending_delivered
+from relay.operator.endpoints import catalog, quota, resending_delivered, waiting
 from relay.operator.endpoints.resend_position import load_revision, save_position
 from relay.operator.endpoints.resending_delivered import DeliveredRange, Preview
 from relay.text.times import parse_time
@@ -58,10 +59,12 @@ class ResendDeliveredPages(Pages):
         return await self._page(request, await self._load_confirmation(request, cursor), cursor)
 
     async def _range_form(self, request: PortalRequest) -> Response:
+        endpoint = await self.endpoint(request)
         return self.templating.page(
             request,
             "resend_range.html",
-            endpoint=await self.endpoint(request),
+            endpoint=endpoint,
+            is_sending=await waiting.is_still_sending(self.scope(request), endpoint),
             query=_range_fields(request),
             topics=[topic.name for topic in await catalog.list_topics(request.pool)],
         )
@@ -112,11 +115,13 @@ class ResendDeliveredPages(Pages):
         outdated: str | None = None,
     ) -> Response:
         """Renders a preview, a result, or both. `outdated` is the reason why a submitted form resent nothing."""
+        endpoint = await self.endpoint(request)
         return self.templating.page(
             request,
             "resend_delivered.html",
             409 if outdated else 200,
-            endpoint=await self.endpoint(request),
+            endpoint=endpoint,
+            is_sending=await waiting.is_still_sending(self.scope(request), endpoint),
             query=_range_fields(request),
             selection=_parse_range(request),
             confirmation=confirmation,
@@ -125,6 +130,12 @@ class ResendDeliveredPages(Pages):
             outdated=outdated,
             after=cursor and self.keys.encrypt_text(request.tenant_key, cursor),
         )
+
+
+def redirect_to_resend(request: PortalRequest, name: str, query: str) -> Response:
+    """Returns to the range form or the preview whose query string is `query`."""
+    fields = QueryParams(query)
+    return request.redirect(_PATH.format(endpoint=name), **{key: fields.get(key) for key in (*_RANGE_FIELDS, "edit")})
 
 
 def _range_fields(request: PortalRequest) -> dict[str, str]:

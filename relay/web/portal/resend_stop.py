@@ -1,8 +1,9 @@
-"""The portal page that stops resending an endpoint's delivered events."""
+"""The portal page that stops resending an endpoint's delivered events, or dismisses an unfinished resend."""
 
 from starlette.responses import Response
 
 from relay.operator.endpoints import resending_delivered
+from relay.operator.endpoints.resend_position import clear_position
 from relay.operator.endpoints.resend_stop import stop_all
 from relay.web.portal.guard import PageRoute
 from relay.web.portal.pages import Pages, conflict_on_error
@@ -23,6 +24,9 @@ class StopResendPages(Pages):
 
     async def _stop(self, request: PortalRequest) -> Response:
         scope, name = self.scope(request), request.path_params["endpoint"]
+        if request.field("dismiss"):
+            await clear_position(scope, (await self.endpoint(request)).name)
+            return request.redirect(f"/endpoints/{name}/resend", done="dismissed")
         cursor, force = self.cursor(request), bool(request.field("force"))
         with conflict_on_error("The resend could not be stopped completely. Try again."):
             result = await stop_all(scope, name, cursor, force=force, max_batches=resending_delivered.MAX_BATCHES)

@@ -170,6 +170,6 @@ async def test_resend_from_a_backup_restores_every_event_and_newest_state_or_war
     await history.drain()
 
     assert len(had & retained - history.customer.events) <= previewed.skipped
-    if not (previewed.found.warnings or previewed.skipped):
+    if not ({warning.code for warning in previewed.found.warnings} - {"failed_events"} or previewed.skipped):
         entities = set(filter(None, history.received_since_backup.values()))
         assert {key: history.customer.states[key] for key in entities} == {key: history.newest[key] for key in entities}

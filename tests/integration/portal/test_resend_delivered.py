@@ -12,7 +12,7 @@ from relay.operator.endpoints import resending, resending_delivered
 from relay.operator.endpoints.resend_warnings import WarningCode
 from relay.web.portal import templating
 from tests.support.endpoints.policy import POLICY
-from tests.support.endpoints.rows import DONE, create_endpoint, deliver_pending, delivered_ago, job
+from tests.support.endpoints.rows import DEAD, DONE, create_endpoint, deliver_pending, delivered_ago, job
 from tests.support.queries import value
 from tests.support.web.forms import hidden_fields
 from tests.support.web.portal import text
@@ -36,10 +36,10 @@ async def preview_and_resend(customer, path):
     return await customer.post(path, hidden_fields(await customer.get(f"{path}?since=6h")))
 
 
-async def test_preview_shows_the_count_the_history_and_the_deduplication_note(customer, path, connection):
+async def test_preview_shows_the_count_and_the_history(customer, path, connection):
     page = await customer.read(f"{path}?since=6h")
-    assert re.search(r"Selected\s*3 events.*History\s*Complete.*deduplicates will ignore", page)
-    assert "old data" not in page
+    assert re.search(r"Selected\s*3 events.*Delivered events kept\s*All", page)
+    assert "old data can arrive last" not in page
     assert await value(connection, QUEUED) == 0
 
 
@@ -47,7 +47,7 @@ async def test_preview_shows_the_count_the_history_and_the_deduplication_note(cu
 async def test_preview_warns_only_if_the_range_starts_before_the_complete_history(customer, acme, path, query, warns):
     await prune_jobs(acme.database, 86_400, limit=10)
     page = await customer.read(f"{path}?{query}")
-    assert re.search(r"History\s*Complete from 2020-02-03 04:06:01", page)
+    assert re.search(r"Delivered events kept\s*Since 2020-02-03 04:06:01", page)
     assert ("starts before the complete history" in page) == warns
 
 
@@ -86,11 +86,41 @@ async def test_resend_tab_continues_an_unfinished_resend_until_it_is_finished(cu
     assert "Continue the resend" not in await customer.read(tab)
 
 
-async def test_stopped_resend_cannot_be_continued(customer, path, connection):
+@pytest.mark.parametrize("is_delivered", [False, True])
+async def test_stopped_resend_cannot_be_continued(customer, path, connection, is_delivered):
     await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
     await preview_and_resend(customer, path)
+    if is_delivered:
+        await deliver_pending(connection)
     await customer.post(path.replace("/delivered", "/stop"), {})
     assert "Continue the resend" not in await customer.read(path.removesuffix("/delivered"))
+
+
+async def test_dismissing_an_unfinished_resend_keeps_its_queued_events(customer, path, connection):
+    await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
+    await preview_and_resend(customer, path)
+    page = text(await customer.submit(path.replace("/delivered", "/stop"), {"dismiss": "1"}))
+    assert ("was dismissed" in page, "Continue the resend" in page) == (True, False)
+    assert await value(connection, QUEUED) == 2
+
+
+@pytest.mark.parametrize(("fields", "state"), [({}, "paused"), ({"force": "1"}, "active")])
+async def test_resuming_before_the_resend_is_finished_needs_consent(customer, path, connection, fields, state):
+    endpoint = path.removesuffix("/resend/delivered")
+    await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
+    await customer.post(f"{endpoint}/pause")
+    assert "Keep the endpoint paused" in text(await preview_and_resend(customer, path))
+    await customer.post(f"{endpoint}/enable", fields)
+    assert await value(connection, "SELECT state FROM outbox.endpoint") == state
+
+
+@pytest.mark.parametrize(
+    ("query", "warns"), [("since=6h", True), ("since=6h&until=1h", False), ("topic=invoice.sent", False)]
+)
+async def test_preview_reports_the_failed_events_in_its_range(customer, path, connection, query, warns):
+    await job(connection, "acme", DEAD)
+    page = await customer.read(f"{path}?{query}")
+    assert bool(re.search(r"Failed, not included\s*1 event.*never delivered", page)) == warns
 
 
 @pytest.mark.parametrize(("remaining", "warns"), [(2, True), (3, False)])

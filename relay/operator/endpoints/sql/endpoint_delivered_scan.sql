@@ -15,6 +15,7 @@
 --   earliest             their earliest first delivery
 --   skips_unsubscribed   whether a job in range has a topic that is not in `subscribed`
 --   redelivered_since    the earliest first delivery of the other jobs that were delivered again in the range
+--   failed               the number of undelivered dead letters that were inserted or died in the range
 --   last_scanned         the cursor for the next batch, or null once the scan has reached `last_position`
 --
 -- locks   none; the status is checked again when a job is requeued.
@@ -30,7 +31,7 @@ WITH by_id AS MATERIALIZED (
 ),
 \ir position_batch.sql,
 finished AS MATERIALIZED (
-    SELECT j.id, j.position, j.topic, j.entity_key, j.created_at,
+    SELECT j.id, j.position, j.topic, j.entity_key, j.created_at, j.finished_at,
            CASE WHEN j.redrive THEN ARRAY(SELECT d.delivered_at FROM outbox.delivery d WHERE d.job_id = j.id ORDER BY 1)
            END || CASE j.status WHEN 'done' THEN j.finished_at END AS deliveries
       FROM (SELECT * FROM by_id
@@ -60,6 +61,10 @@ SELECT coalesce(array_agg(f.id ORDER BY f.position) FILTER (WHERE r.is_in_range 
              AND EXISTS (SELECT
                            FROM unnest(f.deliveries) AS t (at)
                           WHERE t.at BETWEEN %(since)s::timestamptz AND %(until)s::timestamptz)) AS redelivered_since,
+       (SELECT count(*)
+          FROM finished d
+         WHERE d.deliveries[1] IS NULL AND d.topic = ANY (%(topics)s::text[])
+           AND (d.created_at >= %(since)s::timestamptz OR d.finished_at <= %(until)s::timestamptz)) AS failed,
        (SELECT e.position FROM batch_end e WHERE e.position < %(last_position)s::bigint) AS last_scanned
   FROM finished f
  CROSS JOIN LATERAL (
