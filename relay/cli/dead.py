@@ -106,8 +106,8 @@ async def groups(context: click.Context, /, *, as_json: bool, limit: int, **filt
     """Group dead letters by destination, topic and last error, largest group first.
 
     To act on a group, repeat your filters with `relay dead redrive` or `relay dead discard`, and add the group's
-    --destination, --topic and --exact-error. The BLOCKING column shows how many of the dead letters block later jobs
-    for the same entity.
+    --destination, --topic and --exact-error. The BLOCKED ENTITIES column shows how many entities cannot receive later
+    jobs because of the group's dead letters.
 
     \b
     Example: relay dead groups --since 7d

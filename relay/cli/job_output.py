@@ -225,7 +225,7 @@ def dead_letters_text(jobs: Sequence[JobSummary], *, reached_limit: int | None) 
 
 def dead_groups_text(groups: Sequence[DeadGroup]) -> str:
     """Formats groups of dead letters as the table that `relay dead groups` prints."""
-    header = ("DESTINATION", "TOPIC", "JOBS", "BLOCKING", "FIRST DIED", "LAST DIED", "ERROR")
+    header = ("DESTINATION", "TOPIC", "JOBS", "BLOCKED ENTITIES", "FIRST DIED", "LAST DIED", "ERROR")
     return "\n".join(table([header, *map(_group_row, groups)])) if groups else "0 dead letters"
 
 

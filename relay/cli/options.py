@@ -24,9 +24,17 @@ class _LimitType(click.IntRange):
         return min(int(super().convert(value, param, ctx)), MAX_ID)
 
 
+class _JobIdType(click.IntRange):
+    """A job id, with an optional leading `#`."""
+
+    name = "job id"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        return int(super().convert(str(value).removeprefix("#"), param, ctx))
+
+
 LIMIT = _LimitType(min=1)
-JOB_ID = click.IntRange(1, MAX_ID)
-JOB_ID.name = "job id"
+JOB_ID = _JobIdType(1, MAX_ID)
 
 ids_argument = click.argument("ids", metavar="[ID]...", nargs=-1, type=JOB_ID)
 

@@ -135,7 +135,7 @@ async def list_(
 ) -> int:
     """List or search endpoints, sorted by tenant.
 
-    Pass TEXT to search by tenant, URL origin or endpoint name. Each row shows the number of waiting jobs and dead
+    Pass TEXT to search by tenant, URL origin, name or description. Each row shows the number of waiting jobs and dead
     letters. For a failing endpoint, it also shows when the failures began and the last error.
 
     `--state failing` matches every endpoint whose last attempt failed, even if it was later paused or disabled. With

@@ -63,10 +63,22 @@ def endpoints_text(endpoints: Sequence[FoundEndpoint]) -> str:
             printable(endpoint.origin),
             printable(", ".join(endpoint.topics)),
             printable(endpoint.failing_why or "-"),
+            printable(endpoint.description or "-"),
         )
         for endpoint in endpoints
     ]
-    header = ("NAME", "TENANT", "STATE", "FAILING SINCE", "WAITING", "DEAD", "ORIGIN", "TOPICS", "LAST ERROR")
+    header = (
+        "NAME",
+        "TENANT",
+        "STATE",
+        "FAILING SINCE",
+        "WAITING",
+        "DEAD",
+        "ORIGIN",
+        "TOPICS",
+        "LAST ERROR",
+        "DESCRIPTION",
+    )
     return "\n".join(table([header, *rows])) if rows else "no endpoint matches"
 
 

@@ -105,11 +105,11 @@ async def _start(
         if dry_run:
             if plan.needs_choice and not with_later:
                 print_notice(choice.choice_message(plan.later_jobs))
-            click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s))
+            click.echo(output.as_json(plan) if as_json else plan_text(plan, rate_per_s, force=force))
             return 5 if plan.skipped else 0
         plan.check(with_later=with_later)
         if not yes:
-            click.echo(plan_text(plan, rate_per_s), err=True)
+            click.echo(plan_text(plan, rate_per_s, force=force), err=True)
             click.confirm(f"Send {pluralize(plan.jobs, 'job')} again?", abort=True, err=True)
         started = await replays.start(
             plan, selection, rate_per_s=rate_per_s, why=why, with_later=with_later, force=force

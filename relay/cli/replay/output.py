@@ -10,14 +10,15 @@ from relay.text.escaping import printable
 from relay.text.times import format_duration, format_time
 
 
-def plan_text(plan: Plan, rate_per_s: float) -> str:
+def plan_text(plan: Plan, rate_per_s: float, *, force: bool) -> str:
     """Describes the jobs that a replay would send, and estimates how long it would take at `rate_per_s`."""
     later = f", including {pluralize(plan.later_jobs, 'later job')} after the selected ones," if plan.later_jobs else ""
+    added = "" if force or not plan.entities else "; jobs that are delivered to these entities meanwhile are added"
     return (
         f"{pluralize(plan.jobs, 'job')} of {pluralize(plan.entities, 'entity', 'entities')}{later} would be sent to "
         f"{plan.destination} again, delivered from {format_time(plan.first_at)} to {format_time(plan.last_at)} "
         f"(retention keeps jobs since {format_time(plan.kept_since)}); at {rate_per_s:.15g} per second this takes "
-        f"about {format_duration(plan.jobs / rate_per_s)}"
+        f"about {format_duration(plan.jobs / rate_per_s)}{added}"
     )
 
 

@@ -47,6 +47,7 @@ class FoundEndpoint:
     waiting: int
     dead: int
     cap: int
+    description: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,7 @@ async def find(
     limit: int = 100,
     cursor: str | None = None,
 ) -> FoundEndpoints:
-    """Returns the endpoints whose tenant, origin or name contains `text`, ignoring case.
+    """Returns the endpoints whose tenant, origin, name or description contains `text`, ignoring case.
 
     `tenant` restricts the search to one tenant. If `exact` is true, `condition` must equal `FoundEndpoint.condition`,
     so each endpoint matches only one condition, as in the overview's counts. Otherwise, an endpoint can match both its

@@ -17,6 +17,7 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
 from relay.operator.replay.later_jobs import EntityTotals
+from relay.operator.replay.obstacles import find_obstacles, running_message
 from relay.replay.backfills import list_backfills
 from relay.replay.scan import scan_delivered
 from relay.text.counts import pluralize
@@ -47,6 +48,9 @@ class Plan:
 
     `kept_since` is the time of the oldest retained delivery. `range` is None if neither `since` nor `until` was given.
     `past_expiry` counts the jobs that are past their `expires_at` or `max_age_s`, which are sent anyway.
+
+    `jobs` can grow: unless the replay is forced, it adds the jobs that are delivered to its entities in the meantime.
+    If the destination is `paused`, the replay waits. It cannot start until the replay `running_replay` has ended.
     """
 
     destination: str
@@ -56,7 +60,7 @@ class Plan:
     last_at: datetime | None = None
     refused: dict[str, int] = field(default_factory=dict)
     kept_since: datetime | None = None
-    #: Notices for the operator about pruned history, and about expired or skipped jobs.
+    #: Notices for the operator about pruned history, expired or skipped jobs, a pause and a running replay.
     remarks: list[str] = field(default_factory=list)
     range: TimeRange | None = None
     past_expiry: int = 0
@@ -64,9 +68,13 @@ class Plan:
     needs_choice: bool = False
     skipped: int = 0
     unsubscribed: int = 0
+    paused: bool = False
+    running_replay: int | None = None
 
     def check(self, *, with_later: bool) -> None:
-        """Raises RelayError if every job is skipped, or if the user has yet to agree to the later jobs."""
+        """Raises RelayError if a replay is running, every job is skipped, or the later jobs need the user's consent."""
+        if self.running_replay:
+            raise RelayError(f"nothing was sent; {running_message(self.destination, self.running_replay)}")
         if not self.jobs:
             raise RelayError(f"nothing was sent; {choice.skipped_message(self.skipped)}")
         if self.needs_choice and not with_later:
@@ -179,6 +187,9 @@ class Replays:
         if not plan.first_at:
             within = f" {plan.range.text}" if plan.range else ""
             raise RelayError("; ".join([f"no delivered job of {name} matches{within}", *plan.remarks]))
+        obstacles = await find_obstacles(self._database, name)
+        plan.paused, plan.running_replay = obstacles.paused, obstacles.running_replay
+        plan.remarks += obstacles.remarks
         return plan
 
     async def count_partial(self, selection: Selection, before: PartialCount | None) -> tuple[PartialCount, bool]:

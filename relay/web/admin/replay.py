@@ -15,6 +15,7 @@ from starlette.routing import Route
 from relay.engine.resend import choice
 from relay.model.delivery import MAX_ID
 from relay.operator.jobs.selection import Selection, pin_range
+from relay.operator.replay.obstacles import find_obstacles
 from relay.operator.replay.replays import DEFAULT_RATE_PER_S, LIST_LIMIT, PartialCount, Plan, Replay
 from relay.text.times import TimeRange
 from relay.web.admin import inputs
@@ -186,8 +187,15 @@ class ReplayPages(Pages):
         form_values = with_absolute_times(get_filters(query, (*_FILTERS, "limit")), pinned.time_range(part.up_to))
         next_params = {**form_values, "rate": rate, "after": f"{part.jobs}:{part.up_to.isoformat()}"}
         next_query = None if is_complete else urlencode(next_params)
+        obstacles = await find_obstacles(self._service.database, str(selection.destination))
         return self._templating.page(
-            session, "replay_part.html", part=part, next_query=next_query, rate=rate, given=form_values
+            session,
+            "replay_part.html",
+            part=part,
+            next_query=next_query,
+            rate=rate,
+            given=form_values,
+            obstacles=obstacles,
         )
 
     def _render_plan(self, session: Session, plan: Plan, params: Mapping[str, str]) -> Response:

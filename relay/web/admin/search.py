@@ -42,7 +42,8 @@ async def history_search_path(service: AdminService, text: str) -> str | None:
 
 
 async def _by_number(service: AdminService, text: str) -> tuple[str, str | None]:
-    """Returns the kind of number that `text` is, and the path of its job."""
+    """Returns the kind of number that `text` is, and the path of its job. The number may follow a `#`."""
+    text = text.removeprefix("#").lstrip()
     if not (jobs := await service.find_by_id(text)):
         return "job id", None
     return "job id" if jobs[0].id == int(text) else "Relay-Sequence", f"/jobs/{jobs[0].id}"

@@ -188,6 +188,13 @@ async def test_endpoint_search_paginates_and_filters_by_text_or_tenant(acme: Ten
     assert [each.name for each in (await administration.find(acme.database, tenant="acme")).endpoints] == names[:2]
 
 
+async def test_endpoint_search_matches_and_returns_the_description(acme: TenantScope) -> None:
+    for description in ("Warehouse system", "Shop"):
+        await create_endpoint(acme, description=description)
+    found = await administration.find(acme.database, "WAREHOUSE")
+    assert [each.description for each in found.endpoints] == ["Warehouse system"]
+
+
 async def test_rekey_skips_a_locked_endpoint_and_leaves_endpoint_versions_unchanged(
     acme: TenantScope, connection: Connection
 ) -> None:

@@ -460,3 +460,17 @@ async def test_plan_counts_from_the_first_position_if_a_moved_job_was_delivered_
     await jobs.change(first, "finished_at = now()")
     plan = await replaying.replays.plan(Selection(destination="a", topic="paid"))
     assert (plan.jobs, plan.later_jobs) == (3, 1)
+
+
+async def test_plan_reports_a_pause_and_a_running_replay(store: Store, jobs: Jobs, replaying: Replaying) -> None:
+    await jobs.add("e")
+    await deliver(store)
+    running = await replaying.start()
+    await deliver(store)
+    await jobs.connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'x')"
+    )
+    plan = await replaying.replays.plan(Selection(destination="a"))
+    assert (plan.paused, plan.running_replay, len(plan.remarks)) == (True, running.id, 2)
+    with pytest.raises(RelayError, match="in progress"):
+        plan.check(with_later=True)

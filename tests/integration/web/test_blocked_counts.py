@@ -36,7 +36,7 @@ _CHANGES = {
 async def blocked_counts(browser):
     """Returns the blocked job count from the overview, the failed job's page and the entity's page."""
     pages = {
-        "/": r'data-label="Blocking"[^>]*><div>([\d+]+)<',
+        "/": r'data-label="Blocked jobs"[^>]*><div>([\d+]+)<',
         "/jobs/3": r">([\d+]+) later jobs?</a>",
         "/entity?key=order-42": r"Blocking ([\d+]+) later job",
     }

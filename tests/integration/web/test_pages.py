@@ -164,6 +164,7 @@ async def test_next_page_link_of_the_job_list_keeps_the_filters(admin: httpx.Asy
     page = await admin.get(link.replace("&amp;", "&"))
     assert "40 shown." in page.text
     assert f'href="/admin/jobs/{seeded.done}"' in page.text
+    assert (await admin.get(f"/admin/jobs?q=%23{seeded.done}")).headers["location"] == f"/admin/jobs/{seeded.done}"
     assert (await admin.get("/admin/jobs?q=done-7")).headers["location"] == f"/admin/jobs/{seeded.done + 6}"
 
 

@@ -87,3 +87,26 @@ async def test_replay_accepts_an_age_in_words(browser):
     response = await browser.get("/admin/replays/new", params={"destination": "billing", "since": "1 hour"})
 
     assert response.status_code == 200
+
+
+@pytest.fixture(params=["", "&limit=1"], ids=["partial count", "full plan"])
+def preview(request):
+    return f"/admin/replays/new?destination=billing{request.param}"
+
+
+async def test_replay_preview_says_that_the_destination_is_paused(browser, connection, preview):
+    assert "billing is paused" not in (await browser.get(preview)).text
+    await connection.execute(
+        "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('billing', now(), 'x')"
+    )
+    assert "billing is paused, so no job is sent" in (await browser.get(preview)).text
+
+
+async def test_replay_preview_offers_no_start_while_another_replay_runs(browser, preview):
+    await browser.post("/admin/replays", data=form_fields(await browser.get("/admin/replays/new?destination=billing")))
+    page = await browser.get(preview)
+    assert ("Replay 1 of billing is in progress" in page.text, form_fields(page)) == (True, {})
+
+
+async def test_replay_preview_says_that_jobs_delivered_meanwhile_are_added(browser, preview):
+    assert "in the meantime are added" in (await browser.get(preview)).text

@@ -11,7 +11,8 @@
 -- order   tenant, slot.
 SELECT s.*
   FROM (SELECT e.name, e.tenant, e.slot, e.origin, e.topics, e.state, c.condition, e.failing_since, e.failing_why,
-               strpos(lower(concat_ws(E'\n', e.tenant, e.origin, e.name)), lower(%(text)s::text)) > 0
+               e.description,
+               strpos(lower(concat_ws(E'\n', e.tenant, e.origin, e.name, e.description)), lower(%(text)s::text)) > 0
                AND (%(tenant)s::text IS NULL OR e.tenant = %(tenant)s::text)
                AND (%(condition)s::text IS NULL OR c.condition = %(condition)s::text
                     OR (NOT %(exact)s::boolean

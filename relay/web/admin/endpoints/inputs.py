@@ -84,7 +84,7 @@ class JobListParams(TenantParams, inputs.FilterParams):
 
 class SearchParams(Input):
     search: str = ""
-    """Part of the tenant, origin or name."""
+    """Part of the tenant, origin, name or description."""
     state: Annotated[Omissible[str], choices(administration.CONDITIONS)] = None
     """`failing` finds every endpoint whose last attempt has failed, whatever its state is."""
     limit: _Limit = 50

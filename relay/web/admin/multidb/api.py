@@ -28,7 +28,7 @@ class DatabasesApi:
         """All databases with their state, troubled ones first.
 
         Answers after at most 4 s. Databases that are `awaited` are still being asked, so repeat the request. An answer
-        is reused for 1 s for each 10 databases. The counts leave out the endpoints. A database that sleeps is
+        is reused for 1 s for each 10 databases. Endpoints are counted separately. A database that sleeps is
         not asked. It has `asleep`, the counts of its last sample and the findings of a recent visit, and its state
         is `asleep` unless it is troubled.
         """

@@ -17,7 +17,7 @@ from relay.web.admin.access import Session
 from relay.web.admin.destinations import DEFAULT_PAUSE_REASON, PauseAction
 from relay.web.admin.guard import Guard
 from relay.web.admin.multidb.services import DatabaseServices
-from relay.web.admin.multidb.summary import DestinationTotals, sum_by_destination
+from relay.web.admin.multidb.summary import DestinationTotals, sum_by_destination, sum_totals
 from relay.web.admin.params import get_duration_s, get_filters, parse_int
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
@@ -61,6 +61,8 @@ class DatabasesPages:
             replica_codes=REPLICA_CODES,
             states=Counter(database.state for database in listed.databases),
             destinations=sum_by_destination(listed.databases),
+            endpoints=[database.endpoints for database in listed.databases if database.endpoints],
+            sum_totals=sum_totals,
             filters=filters,
             shown=matching[(page - 1) * _PAGE_SIZE : page * _PAGE_SIZE],
             matching=len(matching),

@@ -3,7 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Literal, get_args
+from typing import Literal, NamedTuple, get_args
 
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import REPLICA_CODES, Finding, sort_by_severity
@@ -12,8 +12,10 @@ from relay.multidb.directory import Directory
 from relay.multidb.fan_out import Done, Outcome
 from relay.multidb.sleep_view import Resting, SleepView
 from relay.operator.status.snapshot import DestinationStatus
+from relay.operator.status.table import CappedNumber
 from relay.text.commands import scope_to_database
 from relay.web.admin.findings import finding_path
+from relay.web.admin.multidb.endpoints import EndpointBacklog, summarize_endpoint_gauges, summarize_endpoints
 from relay.web.admin.service import Overview
 
 #: Database states, in the order in which the database list is sorted.
@@ -59,6 +61,30 @@ class Backlog:
     waiting: int = 0
 
 
+class Totals(NamedTuple):
+    """The numbers in one row of the overview's tables."""
+
+    per_s: CappedNumber
+    waiting: CappedNumber
+    late_s: float | None
+    dead: CappedNumber
+
+
+def sum_totals(parts: Sequence[Backlog | EndpointBacklog]) -> Totals:
+    """Adds up the backlogs of destinations and endpoints."""
+    capped = {name for part in parts for name in part.capped}
+    is_waiting_capped = not capped.isdisjoint({"due", "retrying", "blocked", "waiting"})
+    ages_s = (
+        part.late_s or (part.oldest_due_age_s if isinstance(part, Backlog) else None) for part in parts if part.waiting
+    )
+    return Totals(
+        CappedNumber(sum(part.done_per_s for part in parts), "done_per_s" in capped),
+        CappedNumber(sum(part.waiting for part in parts), is_waiting_capped),
+        max(filter(None, ages_s), default=None),
+        CappedNumber(sum(part.dead for part in parts), "dead" in capped),
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class DestinationSummary:
     """A destination in one database."""
@@ -78,6 +104,9 @@ class DatabaseSummary:
 
     `asleep` is None unless the database is sleeping. A sleeping database is not queried: its counts come from its last
     sample, if any, and its findings from a recent visit.
+
+    `endpoints` counts the jobs that `backlog` leaves out. It is None without a response, or without endpoints.
+    A tenant's failures are not findings, so they do not change `state`.
     """
 
     name: str
@@ -89,6 +118,17 @@ class DatabaseSummary:
     age_s: float | None = None
     asleep: Resting | None = None
     findings: list[Finding] = field(default_factory=list)
+    endpoints: EndpointBacklog | None = None
+
+    @property
+    def has_endpoint_failures(self) -> bool:
+        """Whether an endpoint is failing or has dead letters."""
+        return self.endpoints is not None and self.endpoints.has_failures
+
+    @property
+    def totals(self) -> Totals | None:
+        """The totals of the destinations and the endpoints, or None without a response."""
+        return self.backlog and sum_totals([self.backlog, *filter(None, [self.endpoints])])
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +163,8 @@ def summarize(name: str, overview: Overview) -> DatabaseSummary:
     ]
     backlog = _sum_backlogs([destination.backlog for destination in destinations])
     summary = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
-    return _add_findings(summary, overview.findings)
+    endpoints = overview.endpoints and summarize_endpoints(overview.endpoints)
+    return _add_findings(replace(summary, endpoints=endpoints), overview.findings)
 
 
 def summarize_sleeping(name: str, asleep: Resting, sleep_view: SleepView, *, overdue_s: float) -> DatabaseSummary:
@@ -143,7 +184,10 @@ def summarize_sleeping(name: str, asleep: Resting, sleep_view: SleepView, *, ove
             sample[gauge.destination][f"capped {gauge.state}" if is_capped_flag else gauge.name] += round(gauge.value)
     destinations = [_summarize_gauges(destination, values) for destination, values in sorted(sample.items())]
     backlog = _sum_backlogs([destination.backlog for destination in destinations]) if gauges else None
-    summary = DatabaseSummary(name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep)
+    endpoints = summarize_endpoint_gauges(gauges)
+    summary = DatabaseSummary(
+        name, "asleep", backlog=backlog, destinations=destinations, asleep=asleep, endpoints=endpoints
+    )
     return _add_findings(summary, [finding.in_database(name) for finding in sleep_view.cached_findings(name).findings])
 
 
@@ -220,8 +264,8 @@ def build_database_list(
 
 
 def sort_by_state(databases: Iterable[DatabaseSummary]) -> list[DatabaseSummary]:
-    """Returns the databases by state, and then by name."""
-    return sorted(databases, key=lambda database: (STATES.index(database.state), database.name))
+    """Returns the databases by state, those with endpoint failures first, and then by name."""
+    return sorted(databases, key=lambda each: (STATES.index(each.state), not each.has_endpoint_failures, each.name))
 
 
 def sum_by_destination(databases: Iterable[DatabaseSummary]) -> list[DestinationTotals]:

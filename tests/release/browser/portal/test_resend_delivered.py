@@ -35,9 +35,13 @@ async def test_customer_previews_and_confirms_a_resend_of_one_topic(chromium, hi
         await click_button(page, "Preview resend")
         await expect(page.get_by_text("later events outside this topic")).to_be_visible()
         assert await find_violations(page, rules) == []
+        await click_button(page, "Pause endpoint")
+        await expect(page.locator("[aria-current=step]").first).to_contain_text("Restore your backup")
         await click_button(page, "Resend 2 events")
         await expect(page.get_by_role("status")).to_contain_text("2 events will be sent again")
         assert await find_violations(page, rules) == []
+        await click_button(page, "Resume")
+        await expect(page.get_by_role("status")).to_contain_text("active again")
     assert await rows(connection, RESENT) == [("order-1062",)] * 2
 
 
@@ -49,9 +53,13 @@ async def test_edited_range_is_previewed_and_then_resent(chromium, history, conn
         await page.get_by_label("From").fill("2020-01-01T00:00")
         await page.get_by_label("Until").fill("2020-03-01T00:00")
         async with page.expect_navigation():
-            await (page.keyboard.press("Enter") if submit == "Enter" else page.locator("button.primary").click())
+            await (
+                page.keyboard.press("Enter")
+                if submit == "Enter"
+                else page.locator("form.stacked button.primary").click()
+            )
         assert await rows(connection, RESENT) == []
-        await click_button(page, "Resend 1 event")
+        await click_button(page, "Resend 1 event without pausing")
         await expect(page.get_by_role("status")).to_contain_text("2020-01-01 00:00")
     assert await rows(connection, RESENT) == [("order-7",)]
 
@@ -65,7 +73,7 @@ async def test_changing_a_previewed_range_keeps_the_other_fields_in_local_time(c
         await click_link(page, "Change range")
         await page.get_by_label("Until").fill("2020-02-03T13:10")
         await click_button(page, "Preview resend")
-        await click_button(page, "Resend 1 event")
+        await click_button(page, "Resend 1 event without pausing")
         for shown in ("2020-02-03 13:00:00", "2020-02-03 13:10:59", "order.paid"):
             await expect(page.get_by_role("status")).to_contain_text(shown)
     assert await rows(connection, RESENT) == [("order-7",)]
