@@ -34,7 +34,7 @@ databases: {}
 # -- Webhook destinations by name (see `destinations.NAME` in docs/reference/configuration.md). Specify secrets as `{secretKeyRef: {name, key}}`.
 destinations: {}
 
-# -- Other relay.yaml sections, such as `database`, `replica`, `retention`, `defaults`, `endpoints` and `log` (see docs/reference/configuration.md).
+# -- Other relay.yaml sections, such as `captures`, `database`, `replica`, `retention`, `defaults`, `endpoints` and `log` (see docs/reference/configuration.md).
 config: {}
 
 # -- Additional files to mount in every pod. `{secretKeyRef: {name, key}}` is mounted at `/run/relay/secrets/NAME/KEY`, and `{configMapKeyRef: {name, key}}` at `/run/relay/configmaps/NAME/KEY`.
@@ -58,10 +58,14 @@ migrate:
   databases: {}
 
 sync:
-  # -- Run `relay sync` after `relay migrate` to register destinations. Skipped if `destinations`, `config.endpoints` and `sync.retire` are all empty.
+  # -- Run `relay sync` after `relay migrate` to register destinations and apply `config.captures`. Skipped if there is nothing to register or remove.
   enabled: true
   # -- Names of removed destinations to retire, so that they receive no new jobs (`relay sync --retire`).
   retire: []
+  # -- Names of captures to remove, after you delete them from `config.captures` (`relay sync --drop-capture`).
+  dropCaptures: []
+  # -- Previously removed columns to send again, each as `CAPTURE:COLUMN` (`relay sync --restore-column`).
+  restoreColumns: []
 
 test:
   # -- Destination for a `relay.ping` job that `helm test` inserts as the schema owner. If empty, `helm test` only runs `relay check`.

@@ -18,6 +18,7 @@ FILE_VARIABLE = "RELAY_CONFIG"
 SECRET_KEYS = {
     "dsn",
     "listen_dsn",
+    "capture_dsn",
     "password",
     "proxy",
     "admin_token",

@@ -38,9 +38,11 @@ NON_INHERITED_KEYS = {
 _SECRET_KEYS = {
     "dsn",
     "listen_dsn",
+    "capture_dsn",
     "password",
     "base_dsn",
     "base_listen_dsn",
+    "base_capture_dsn",
     "base_password",
     "query",
     "url",

@@ -78,6 +78,9 @@ class DatabaseSection(Section):
     listen_dsn: Dsn | None = None
     """Connection string for LISTEN. Set it if `dsn` points to a connection pooler in transaction mode, such as
     PgBouncer. Default: `dsn`."""
+    capture_dsn: Dsn | None = None
+    """Connection string of the user who owns the tables in `captures`, in the same database. It is used only to create,
+    change or remove a capture, so other commands work without its secret. `password` does not apply. Default: `dsn`."""
     roles: bool | None = None
     """Whether the first migration uses the relay's server-wide roles, or installs for a single login. By default, it
     uses them if possible, but stops if they may belong to someone else."""
@@ -151,7 +154,7 @@ class DatabaseSection(Section):
         self._name, self._address, self._prefix = name, address, prefix
         return self
 
-    def setting_path(self, key: Literal["dsn", "listen_dsn"]) -> str:
+    def setting_path(self, key: Literal["dsn", "listen_dsn", "capture_dsn"]) -> str:
         """Returns the full path of the setting that supplies this database's `key`, for error messages."""
         return self._prefix + key
 
@@ -173,12 +176,19 @@ class DatabaseSection(Section):
             address.pop("port", None)
         return self._build_dsn(self.listen_dsn or self.dsn, address)
 
+    def current_capture_dsn(self) -> str:
+        """Like `current_dsn`, but for the owner of the captured tables."""
+        if self.capture_dsn is None:
+            return self.current_dsn()
+        return self._add_identity(current_dsn(self.capture_dsn, None, self._address, self.setting_path("capture_dsn")))
+
     def _build_dsn(self, dsn: Secret | None, address: Mapping[str, str]) -> str:
         if dsn is None:
             raise ConfigError("the configuration has several databases; choose one with --database")
-        text = current_dsn(
-            dsn, self.password, address, self.setting_path("listen_dsn" if dsn is self.listen_dsn else "dsn")
-        )
+        key = self.setting_path("listen_dsn" if dsn is self.listen_dsn else "dsn")
+        return self._add_identity(current_dsn(dsn, self.password, address, key))
+
+    def _add_identity(self, text: str) -> str:
         if self.identity is None or has_password(text):
             return text
         identity = DatabaseIdentity(self.identity, 2 * self.connect_timeout_s, self.aws_role_arn, self.azure_client_id)

@@ -171,6 +171,8 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
         kept["items"] = _converted(schema["items"], levels, path)
     if isinstance(schema.get("additionalProperties"), dict):
         kept["additionalProperties"] = _converted(schema["additionalProperties"], levels, path)
+    if path == ("captures",):
+        kept["additionalProperties"]["required"] = levels["CaptureSettings"]["required"]
     return kept
 
 

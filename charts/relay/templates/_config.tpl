@@ -141,12 +141,20 @@ Projected volume sources for the Secret and ConfigMap keys that a pod needs. Arg
 "web.wake_token". Without "reads", the pod gets every Secret. The other settings stay in the pod's configuration, because
 RELAY_* variables in `extraEnv` may depend on them, and the relay reports a missing file only if a command needs it.
 
+The login of the captured tables' owner is the exception: a pod gets it only if "reads" lists "capture_dsn".
+
 Every pod gets `extraFiles` and all ConfigMaps, because a connection string may name any of those files.
 */ -}}
 {{- define "relay.sources" -}}
 {{- $root := .root -}}
 {{- if .owner }}{{ $root = dict "Values" (include "relay.ownerValues" .root | fromJson) }}{{ end -}}
 {{- $stated := include "relay.stated" $root | fromJson -}}
+{{- $tableOwners := list -}}
+{{- $databases := default dict $stated.databases -}}
+{{- range $section := concat (list $stated.database $databases.listed) (values (default dict $databases.named)) | compact -}}
+  {{- $tableOwners = concat $tableOwners (list $section.capture_dsn $section.base_capture_dsn) -}}
+  {{- $_ := unset (unset $section "capture_dsn") "base_capture_dsn" -}}
+{{- end -}}
 {{- $needed := list $stated -}}
 {{- if hasKey . "reads" -}}
   {{- /* RELAY_DATABASE_DSN replaces the relay's connection string with the owner's. */ -}}
@@ -155,7 +163,7 @@ Every pod gets `extraFiles` and all ConfigMaps, because a connection string may 
   {{- range .reads -}}
     {{- $value := $stated -}}
     {{- range splitList "." . }}{{ $value = get (default dict $value) . }}{{ end -}}
-    {{- $needed = append $needed $value -}}
+    {{- $needed = append $needed (ternary $tableOwners $value (eq . "capture_dsn")) -}}
   {{- end -}}
 {{- end -}}
 {{- $references := include "relay.references" (append $needed $root.Values.extraFiles) | splitList "\n" -}}

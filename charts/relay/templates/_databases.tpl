@@ -20,7 +20,7 @@ http://{{ include "relay.fullname" . }}.{{ .Release.Namespace }}.svc:{{ .Values.
 {{- $values := .Values -}}
 {{- $common := default dict ($values.config).database -}}
 {{- if include "relay.several" . -}}
-  {{- range $key, $value := dict "database.existingSecret" $values.database.existingSecret "config.database.dsn" $common.dsn "config.database.listen_dsn" $common.listen_dsn -}}
+  {{- range $key, $value := dict "database.existingSecret" $values.database.existingSecret "config.database.dsn" $common.dsn "config.database.listen_dsn" $common.listen_dsn "config.database.capture_dsn" $common.capture_dsn -}}
     {{- if $value }}{{ fail (printf "%s is for a single database, but databases is set too; move it to databases.named" $key) }}{{ end -}}
   {{- end -}}
   {{- if $values.migrate.existingSecret -}}

@@ -1,5 +1,5 @@
-{{- /* `relay sync` fails unless endpoints are configured or there is a destination to register or retire. */}}
-{{- $syncs := and .Values.sync.enabled (or .Values.destinations .Values.sync.retire (.Values.config).endpoints) }}
+{{- /* `relay sync` fails if it has nothing to register or remove. */}}
+{{- $syncs := and .Values.sync.enabled (or .Values.destinations .Values.sync.retire (.Values.config).endpoints (.Values.config).captures .Values.sync.dropCaptures) }}
 {{- if or .Values.migrate.enabled $syncs }}
 {{- /* These hooks run before the release's other objects exist, so they need their own copies. */}}
 {{- $before := include "relay.hook" (dict "when" "pre" "weight" -5) | fromYaml }}
@@ -36,9 +36,15 @@ automountServiceAccountToken: false
 {{- range .Values.sync.retire }}
 {{- $arguments = concat $arguments (list "--retire" .) }}
 {{- end }}
+{{- range .Values.sync.dropCaptures }}
+{{- $arguments = concat $arguments (list "--drop-capture" .) }}
+{{- end }}
+{{- range .Values.sync.restoreColumns }}
+{{- $arguments = concat $arguments (list "--restore-column" .) }}
+{{- end }}
 {{- $annotations := merge (dict) $policy (include "relay.hook" (dict "when" "pre" "weight" 1) | fromYaml) $own }}
 {{- /* `relay sync` validates these secrets, so that it never registers a destination that replicas cannot serve. */}}
-{{- $reads := list "destinations" "defaults" "endpoints" }}
+{{- $reads := list "destinations" "defaults" "endpoints" "capture_dsn" }}
 {{- /* The environment may set the wake URL too. */}}
 {{- if or ((.Values.config).web).wake_url .Values.extraEnvFrom (contains "RELAY_WEB_WAKE_URL" (toJson .Values.extraEnv)) }}
 {{- $reads = append $reads "web.wake_token" }}

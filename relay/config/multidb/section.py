@@ -28,6 +28,8 @@ class NamedDatabase(Section):
     listen_dsn: Dsn | None = None
     """Connection string for LISTEN. Set it if `dsn` points to a connection pooler in transaction mode. Default:
     `dsn`."""
+    capture_dsn: Dsn | None = None
+    """Like `database.capture_dsn`, for this database."""
 
 
 class ListedDatabases(Section):
@@ -50,6 +52,8 @@ class ListedDatabases(Section):
     base_listen_dsn: Dsn | None = None
     """Base connection string for LISTEN. Set it if `base_dsn` points to a connection pooler in transaction mode. A
     row's `port` is used for LISTEN only if neither connection string specifies a port. Default: `base_dsn`."""
+    base_capture_dsn: Dsn | None = None
+    """Like `database.capture_dsn`, as a base connection string for the listed databases."""
     hosts: tuple[_HostPattern, ...] = ()
     """Allowlist of hosts that the query may return, such as `db-1.internal` or `*.db.internal`. List only hosts that
     you trust, because the relay sends them its password or `database.identity` token. If the list is empty, any row
@@ -94,7 +98,7 @@ def _connections(
 def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
     """Returns the connection settings of each database in `databases.named`, in configuration order."""
     return {
-        name: _with_credentials(common, database.dsn, database.password, database.listen_dsn).bind(
+        name: _with_credentials(common, database.dsn, database.password, database.listen_dsn, database.capture_dsn).bind(
             name, {}, f"databases.named.{name}."
         )
         for name, database in databases.named.items()
@@ -103,7 +107,7 @@ def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict
 
 def control_section(common: DatabaseSection, section: ListedDatabases) -> DatabaseSection:
     """Returns the connection settings of the database in which the `databases.listed` query runs."""
-    return _with_credentials(common, section.dsn, section.password, None).bind("", {}, "databases.listed.")
+    return _with_credentials(common, section.dsn, section.password, None, None).bind("", {}, "databases.listed.")
 
 
 def listed_sections(
@@ -113,7 +117,7 @@ def listed_sections(
     dsn = section.base_dsn or section.dsn
     password = section.base_password or (None if section.base_dsn else section.password)
     return {
-        row.name: _with_credentials(common, dsn, password, section.base_listen_dsn).bind(
+        row.name: _with_credentials(common, dsn, password, section.base_listen_dsn, section.base_capture_dsn).bind(
             row.name, row.address, "databases.listed.base_"
         )
         for row in rows
@@ -121,18 +125,18 @@ def listed_sections(
 
 
 def _with_credentials(
-    common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None
+    common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None, capture_dsn: Secret | None
 ) -> DatabaseSection:
     if password is None and dsn is not None and not contains_secret(dsn.get_secret_value()):
         password = common.password
-    return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn})
+    return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn, "capture_dsn": capture_dsn})
 
 
 def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:
     """Yields a problem for each missing key, unreadable secret or conflicting key in the `databases` section."""
     if not databases.is_present:
         return
-    for key in ("dsn", "listen_dsn"):
+    for key in ("dsn", "listen_dsn", "capture_dsn"):
         if getattr(common, key):
             text = (
                 "is for a single database, but {other} is set too; add the database to that section, and remove this "
