@@ -1,6 +1,6 @@
 """Captures (change data capture): triggers on an application's table insert a job for each row change.
 
-A *snapshot* sends the rows that already exist. Both insert ordinary jobs, so the engine and the runtime contain no
+A *snapshot* sends the rows that already exist. Both insert ordinary jobs, so the engine contains no
 capture code. The triggers are defined in schema/capture.sql, and snapshots in schema/snapshot.sql.
 
 | File        | Purpose                                                                         |
@@ -9,6 +9,10 @@ capture code. The triggers are defined in schema/capture.sql, and snapshots in s
 | records     | Reads each capture's recorded options and state, also without its triggers      |
 | explanation | Determines a capture's subscribers and builds its problem messages; no I/O      |
 | truncation  | Finds the destinations with stale rows after a TRUNCATE, and the remedy; no I/O |
+| planning    | Decides how to apply the declared captures, explained by plan_messages; no I/O  |
+| declared    | Reads the facts for planning                                                    |
+| unapplied   | Describes a declared capture that is not applied; no I/O                        |
+| export      | Writes existing captures as configuration; no I/O                               |
 | sql/        | The statements that read captures and snapshots                                 |
 
 See also the `captures` modules in `relay.cli`, `relay.model` and `relay.operator`, and the dashboard's captures.html.

@@ -7,7 +7,9 @@ from typing import Any
 import click
 
 from relay.captures.explanation import map_remedies, snapshot_command
+from relay.captures.export import export_captures
 from relay.captures.listing import defined_captures, faulty_jobs_advice, list_captures
+from relay.captures.records import capture_records
 from relay.cli import output
 from relay.cli.groups import SuggestingGroup
 from relay.cli.lists import ListResult, print_list
@@ -93,6 +95,20 @@ async def list_(context: click.Context, *, as_json: bool) -> int:
         return ListResult(rows, notices=[*problems, *([advice] if advice else [])])
 
     return await print_list(context, load_settings(context), read, _captures_text, as_json=as_json)
+
+
+@capture.command()
+@async_command
+async def export(context: click.Context) -> None:
+    """Print the existing captures as the `captures` section of relay.yaml.
+
+    If you add the output to the configuration, `relay sync` adopts the captures without locking their tables.
+
+    \b
+    Example: relay capture export
+    """
+    async with tables.connect((await select_database(context)).database) as (database, _):
+        click.echo(export_captures(await capture_records(database)))
 
 
 def _captures_text(captures: Sequence[Capture]) -> str:

@@ -28,7 +28,7 @@ class CommandEntry(NamedTuple):
 SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
     "Common commands": {
         "migrate": CommandEntry("deploy:migrate", "Create or upgrade the database schema."),
-        "sync": CommandEntry("deploy:sync", "Register the configured destinations and their topics."),
+        "sync": CommandEntry("sync:sync", "Register the configured destinations and captures."),
         "check": CommandEntry("check:check", "Check the configuration and database for problems."),
         "run": CommandEntry("serve:run", "Start a relay process (a replica) that delivers jobs.", takes_database=False),
         "status": CommandEntry("observe:status", "Show backlogs, failures and suggested fixes."),

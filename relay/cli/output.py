@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from relay.cli.printing import OUTPUT_CONTEXT, print_text, scope_commands
-from relay.model.endpoints import ALL_ENDPOINTS
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.route import Routed
 from relay.operator.check_result import CheckResult
-from relay.operator.destinations.registry import PauseResult, SyncResult
+from relay.operator.destinations.registry import PauseResult
 from relay.operator.status.audit_log import Operation
 from relay.text.counts import format_counts, pluralize
 from relay.text.escaping import printable, printable_json
@@ -62,44 +61,6 @@ def check_result_text(check_result: CheckResult) -> str:
     """Formats one result of `relay check` as a line with a colored level."""
     level = click.style(f"{check_result.level:7}", fg=_LEVEL_COLORS[check_result.level])
     return f"{level} {check_result.subject}: {printable(check_result.sentence)}"
-
-
-def sync_text(synced: SyncResult) -> str:
-    """Formats the result of `relay sync`: the changes made, and anything that needs the operator's attention."""
-    lines = [
-        f"{label}: {', '.join(names) or 'no change'}"
-        for label, names in (("registered", synced.registered), ("retired", synced.retired))
-    ]
-    lines += ["endpoints: updated the topic catalog and settings"] if synced.catalogue else []
-    lines += [_dropped_topics_text(name, topics) for name, topics in synced.dropped.items()]
-    lines += [_kept_topics_text(topics) for topics in synced.kept.values()]
-    lines += [waiting.message for waiting in synced.waiting]
-    lines += [f"{name} now has on_dead: {value}" for name, value in synced.on_dead.items()]
-    lines += [
-        f"{name} is registered but not configured; `relay sync --retire {name}` stops routing to it"
-        for name in synced.not_configured
-    ]
-    lines += [remaining.message for remaining in synced.left]
-    lines += [inherited.message for inherited in synced.inherited]
-    lines += [moved.message for moved in synced.set_aside]
-    return scope_commands("\n".join(lines))
-
-
-def _kept_topics_text(topics: Sequence[str]) -> str:
-    options = " ".join(f"--drop-topic {topic}" for topic in topics)
-    return (
-        f"the catalog keeps {', '.join(topics)}, because endpoints are subscribed; its jobs become dead letters if no "
-        f"running replica lists it, so add it to endpoints.topics or run `relay sync {options}`"
-    )
-
-
-def _dropped_topics_text(name: str, topics: Sequence[str]) -> str:
-    if name == ALL_ENDPOINTS:
-        return f"endpoints no longer receive {', '.join(topics)}"
-    return (
-        f"{name} no longer subscribes to {', '.join(topics)}; if another service has a destination with the same "
-        "name, rename yours and sync that service's configuration again"
-    )
 
 
 def paused_text(destination: str, paused: PauseResult) -> str:

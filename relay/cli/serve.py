@@ -35,6 +35,9 @@ async def run(
     indefinitely, except with --until-idle. Multiple replicas can start this way concurrently. The option is rejected if
     the configuration has a `databases` section.
 
+    With --migrate, the replica also creates the configured captures and restores lost triggers, but never changes or
+    removes a capture. If it cannot apply a capture, it logs a warning and starts anyway.
+
     Do not use --migrate from cron, where every run would repeat both steps, or with separate database roles, because
     the replica would need the schema owner's login. In these cases, run the two commands once per deployment.
 

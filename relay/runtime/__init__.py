@@ -9,6 +9,7 @@ depends on the process, but not the other way around.
 | run, startup                    | the startup sequence, and the first database connection             |
 | migrate_and_sync                | the additional startup steps of `--migrate`                         |
 | startup_migration               | waiting for a locked table                                          |
+| startup_captures                | creating the declared captures, and retrying in the background      |
 | replica, process, outbox        | the components, and their wiring                                    |
 | multidb/                        | opening and closing each database, also in single-database mode     |
 | senders, failure_log            | HTTP connections to receivers, and logging of endpoint failures     |

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Sequence
 from pathlib import Path
 
-from relay.config import load
+from relay.config import Settings, load
 from relay.config.changes import Configuration, is_current, merge_reloadable
 from relay.config.resolve import apply_synced_keys
 from relay.database.connection.errors import DATABASE_ERRORS
@@ -28,8 +28,11 @@ from relay.runtime.startup_migration import migrate_at_startup
 from relay.telemetry import event
 
 
-async def migrate_and_sync(process: Process, destinations: Sequence[Destination], timeout_s: float) -> None:
-    """Waits up to `timeout_s` for the database, then migrates the schema and registers the destinations."""
+async def migrate_and_sync(process: Process, destinations: Sequence[Destination], timeout_s: float) -> Settings:
+    """Waits up to `timeout_s` for the database, then migrates the schema and registers the destinations.
+
+    Returns the settings that were synced, which are newer than the process's if the file changed meanwhile.
+    """
     if not destinations and process.endpoint_policy is None:
         raise ConfigError(NOTHING_TO_SYNC_ERROR)
     loaded = Configuration(process.settings, tuple(destinations))
@@ -46,6 +49,7 @@ async def migrate_and_sync(process: Process, destinations: Sequence[Destination]
     _log_sync(synced)
     if synced.locked:
         raise RelayError("\n".join(map(locked_destination_error, synced.locked)))
+    return latest.settings
 
 
 def _reread(loaded: Configuration) -> Configuration:

@@ -10,6 +10,8 @@ import math
 import time
 from collections.abc import Callable, Mapping, Sequence
 
+from relay.captures.declared import find_unapplied
+from relay.captures.unapplied import explain_unapplied, is_never_captured
 from relay.config import Settings
 from relay.config.resolve import apply_synced_keys
 from relay.database.connection.pool import Database
@@ -179,3 +181,5 @@ async def report_differences(database: Database, process: Process) -> None:
             "configure the destination or run `relay sync --retire`, unless a rollout is in progress"
         )
         event(logging.WARNING, "destination_not_configured", destination=name, advice=advice)
+    for step in filter(is_never_captured, await find_unapplied(database, settings.declared_captures())):
+        event(logging.WARNING, "capture_not_applied", capture=step.topic, why=explain_unapplied(step))

@@ -22,6 +22,7 @@ from relay.runtime.reload import reload_on_change
 from relay.runtime.replica import Replica
 from relay.runtime.senders import Senders
 from relay.runtime.startup import STARTUP_TIMEOUT_S, log_token_errors
+from relay.runtime.startup_captures import apply_captures
 from relay.runtime.until_idle import RunSummary, UntilIdle, until_idle_settings
 from relay.runtime.watchdog import Watchdog
 from relay.tasks import background_task
@@ -103,9 +104,10 @@ async def _run(
     timeout_s = min(STARTUP_TIMEOUT_S, time_limit_s or STARTUP_TIMEOUT_S)
     # Health and metrics are available even while the replica waits for the database, migrates or stops. Otherwise, a
     # liveness probe would keep killing a long migration.
-    async with _web(replica, series):
+    async with _web(replica, series), contextlib.AsyncExitStack() as stack:
         if migrate:
-            await migrate_and_sync(process, to_register, timeout_s)
+            synced = await migrate_and_sync(process, to_register, timeout_s)
+            await stack.enter_async_context(apply_captures(process, synced))
         schema = await replica.check(timeout_s)
         async with process.senders.open(), _portal(replica), background_task(collect_periodically(), "garbage"):
             for name, reason in skipped.items():

@@ -98,9 +98,9 @@ def _connections(
 def named_sections(common: DatabaseSection, databases: DatabasesSection) -> dict[str, DatabaseSection]:
     """Returns the connection settings of each database in `databases.named`, in configuration order."""
     return {
-        name: _with_credentials(common, database.dsn, database.password, database.listen_dsn, database.capture_dsn).bind(
-            name, {}, f"databases.named.{name}."
-        )
+        name: _with_credentials(
+            common, database.dsn, database.password, database.listen_dsn, database.capture_dsn
+        ).bind(name, {}, f"databases.named.{name}.")
         for name, database in databases.named.items()
     }
 
@@ -125,11 +125,17 @@ def listed_sections(
 
 
 def _with_credentials(
-    common: DatabaseSection, dsn: Secret | None, password: Secret | None, listen_dsn: Secret | None, capture_dsn: Secret | None
+    common: DatabaseSection,
+    dsn: Secret | None,
+    password: Secret | None,
+    listen_dsn: Secret | None,
+    capture_dsn: Secret | None,
 ) -> DatabaseSection:
     if password is None and dsn is not None and not contains_secret(dsn.get_secret_value()):
         password = common.password
-    return common.model_copy(update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn, "capture_dsn": capture_dsn})
+    return common.model_copy(
+        update={"dsn": dsn, "password": password, "listen_dsn": listen_dsn, "capture_dsn": capture_dsn}
+    )
 
 
 def find_problems(common: DatabaseSection, databases: DatabasesSection) -> Iterator[KeyProblem]:

@@ -58,17 +58,18 @@ class DismissResult:
 
 @contextlib.asynccontextmanager
 async def connect(
-    section: DatabaseSection, warn: Callable[[str], None] | None = None
+    section: DatabaseSection, warn: Callable[[str], None] | None = None, *, dsn: Callable[[], str] | None = None
 ) -> AsyncIterator[tuple[Database, User]]:
     """Connects as a user with any of the outbox's roles. Raises SchemaError if the schema is missing or too old."""
+    dsn = dsn or section.current_dsn
     timeouts = {"connect_timeout_s": section.connect_timeout_s, "statement_timeout_s": section.statement_timeout_s}
-    async with open_session(section.current_dsn, name=_APPLICATION_NAME, **timeouts) as session:
+    async with open_session(dsn, name=_APPLICATION_NAME, **timeouts) as session:
         [rows] = await session.transact(("capture_user", {}))
     if not rows:
         raise SchemaError("the outbox schema is missing or older than this release; run `relay migrate`")
     [user] = rows
     async with Database(
-        section.current_dsn,
+        dsn,
         name=_APPLICATION_NAME,
         pool_size=1,
         prepared_statements=False,

@@ -9,6 +9,7 @@ from relay.errors import ConfigError
 from relay.model.destination import Destination
 from relay.model.finding import Finding, FindingCode
 from relay.operator.captures.check import check_captures
+from relay.operator.captures.declared_check import check_declared_captures
 from relay.operator.captures.leftovers import check_leftover_triggers
 from relay.operator.check.findings import add_unreported_findings, finding_to_result
 from relay.operator.check_result import CheckResult
@@ -40,6 +41,7 @@ async def check_deployment(
         *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
         *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations, settings.declared_captures()),
+        *await check_declared_captures(database, settings.declared_captures()),
         *await check_leftover_triggers(database),
         *await _check_two_phase(database, settings),
     ]

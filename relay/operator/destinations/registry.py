@@ -168,12 +168,7 @@ class Destinations:
 
         # Validate even if there is nothing to write. `write` validates again under the lock, in case of concurrent
         # deployments.
-        registry_rows, subscription_rows = await self._database.transact(("registry", {}), SUBSCRIPTIONS)
-        before, stored_before = _parse_registry(registry_rows), parse_subscriptions(subscription_rows)
-        _validate_sync(set(configured), before, generation, retire)
-        await self._reject_taken_names(destinations, stored_before)
-        if endpoints is not None:
-            await require_syncable(self._database, endpoints, generation=generation)
+        before, stored_before = await self.validate_sync(destinations, generation, retire, endpoints)
         set_aside = await sort_out_old_jobs(
             self._database, destinations, stored_before, inherit=inherit, actor=self._actor
         )
@@ -224,6 +219,22 @@ class Destinations:
             },
             kept={name: topics for name, topics in {**kept, ALL_ENDPOINTS: catalog.kept}.items() if topics},
         )
+
+    async def validate_sync(
+        self,
+        destinations: Sequence[Destination],
+        generation: int,
+        retire: Sequence[str],
+        endpoints: EndpointPolicy | None,
+    ) -> tuple[list[RegisteredDestination], dict[str, StoredSubscription]]:
+        """Returns the registry and its subscriptions. Raises RelayError if `sync` would reject these arguments."""
+        registry_rows, subscription_rows = await self._database.transact(("registry", {}), SUBSCRIPTIONS)
+        registered, stored = _parse_registry(registry_rows), parse_subscriptions(subscription_rows)
+        _validate_sync({each.name for each in destinations}, registered, generation, retire)
+        await self._reject_taken_names(destinations, stored)
+        if endpoints is not None:
+            await require_syncable(self._database, endpoints, generation=generation)
+        return registered, stored
 
     async def _reject_taken_names(
         self, destinations: Sequence[Destination], stored: Mapping[str, StoredSubscription]

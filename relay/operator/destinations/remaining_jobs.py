@@ -19,7 +19,8 @@ class _LeftoverJobs:
     dead: int
     cap: int
 
-    def _format_counts(self) -> str:
+    def format_counts(self) -> str:
+        """Returns the counts that are not zero, such as "2 waiting jobs, 1 dead letter"."""
         counts = ((self.waiting, "waiting job"), (self.running, "running job"), (self.dead, "dead letter"))
         return ", ".join(pluralize(number, noun, cap=self.cap) for number, noun in counts if number)
 
@@ -44,7 +45,7 @@ class RemainingJobs(_LeftoverJobs):
         if self.waiting or self.running:
             advice.append("only replicas that still have it in their configuration deliver its jobs")
         advice += self._removal_advice(f"--destination {self.destination}")
-        return f"{self.destination} is retired and still has {self._format_counts()}: {'; '.join(advice)}"
+        return f"{self.destination} is retired and still has {self.format_counts()}: {'; '.join(advice)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,7 @@ class InheritedJobs(_LeftoverJobs):
         options = shlex.join(("--destination", self.destination, "--until", self.until.astimezone(UTC).isoformat()))
         advice = [f"`relay job list {options}` lists them", *self._removal_advice(options)]
         return (
-            f"{self.destination} inherits {self._format_counts()} from before this registration; inherited jobs use "
+            f"{self.destination} inherits {self.format_counts()} from before this registration; inherited jobs use "
             f"the current URL: {'; '.join(advice)}"
         )
 

@@ -120,6 +120,23 @@ async def sync_catalog(
             catalog, subscription = plan.after
             changed = await write_catalog(transaction, catalog, actor=actor)
             await transaction.fetch(*sync_state_statement({ALL_ENDPOINTS: subscription}, {}))
+    return _describe_change(plan, configured, changed=changed)
+
+
+async def preview_catalog(
+    database: Database, policy: EndpointPolicy, *, generation: int, drop: Collection[str]
+) -> CatalogChange:
+    """Dry run of `sync_catalog`. As there, a new generation alone is no change."""
+    configured = Catalog.from_policy(policy, generation)
+    async with database.transaction() as transaction:
+        plan = await _plan(transaction, configured, drop, adds_only=False)
+    (stored, _), (catalog, _) = plan
+    return _describe_change(
+        plan, configured, changed=stored is None or replace(stored, generation=generation) != catalog
+    )
+
+
+def _describe_change(plan: _Plan, configured: Catalog, *, changed: bool) -> CatalogChange:
     (_, before), (catalog, after) = plan
     kept = set(catalog.routed).difference(configured.routed)
     return CatalogChange(changed, sorted(set(before.topics).difference(after.topics)), sorted(kept))

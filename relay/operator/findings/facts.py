@@ -6,11 +6,12 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Self
 
+from relay.captures.planning import Step
 from relay.captures.truncation import Subscriber
 from relay.config import Settings
 from relay.config.destinations import DestinationSettings
 from relay.config.resolve import resolve_requests
-from relay.model.captures import Capture
+from relay.model.captures import Capture, DeclaredCapture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.model.subscription import UnlistedTopic
@@ -36,6 +37,7 @@ class ExpectedConfig:
     sleeps: bool = False
     #: The destinations that send DELETE requests, and so may keep a copy of a captured table.
     delete_subscribers: Sequence[Subscriber] = ()
+    captures: Sequence[DeclaredCapture] = ()
 
     @classmethod
     def from_destinations(
@@ -61,7 +63,8 @@ class ExpectedConfig:
         if settings is None:
             return cls(topics, 0, limits, delete_subscribers=deleting)
         endpoint_topics = tuple(settings.endpoints.topics) if settings.endpoints.enabled else ()
-        return cls(topics, settings.registry.generation, limits, endpoint_topics, settings.database.sleeps, deleting)
+        generation, sleeps = settings.registry.generation, settings.database.sleeps
+        return cls(topics, generation, limits, endpoint_topics, sleeps, deleting, settings.declared_captures())
 
     @classmethod
     def from_settings(cls, settings: Settings) -> Self:
@@ -181,6 +184,8 @@ class FindingFacts:
     unlisted: Mapping[str, Sequence[UnlistedTopic]] = field(default_factory=dict)
     #: Captures whose table was truncated, unless the operator has dismissed the TRUNCATE.
     truncated: Sequence[Capture] = ()
+    #: The declared captures that `relay sync` would have to apply.
+    unapplied_captures: Sequence[Step] = ()
     #: Whether the server or database is read-only by default.
     read_only: bool = False
 

@@ -2,8 +2,8 @@
 -- checks the database skips the more expensive statements of `relay status`.
 --
 -- `topics` maps each configured destination to its topics, and `endpoint_topics` lists the configured endpoint topics.
--- `sends_deletes` is true if any destination sends DELETE requests. The other parameters are the minimum thresholds of
--- the `table_aged` finding; see table_rules.py.
+-- `sends_deletes` is true if any destination sends DELETE requests, and `capture_topics` names the declared captures. The
+-- other parameters are the minimum thresholds of the `table_aged` finding; see table_rules.py.
 --
 -- locks   none.
 -- index   job_due, job_running, job_dead, job_unrouted, timer_due and timer_failed from one end; traffic_pkey. The
@@ -31,6 +31,8 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
     OR \ir read_only_default.sql
     OR \ir any_capture_broken.sql
+    OR EXISTS (SELECT FROM unnest(%(capture_topics)s::text[]) AS w (topic)
+                WHERE w.topic NOT IN (SELECT c.topic FROM outbox.captures() c))
     OR %(sends_deletes)s::boolean
        AND EXISTS (SELECT FROM outbox.captures() c WHERE outbox.capture_truncated_at(c.topic) IS NOT NULL)
     OR EXISTS (SELECT

@@ -7,6 +7,7 @@ from datetime import datetime
 
 from relay.captures.listing import faulty_jobs_advice
 from relay.captures.truncation import find_mirrors, stale_copy_advice
+from relay.captures.unapplied import explain_unapplied, is_never_captured
 from relay.model.captures import ERROR_DESTINATION
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import MAX_TOPICS, Finding, FindingCode, make_finding
@@ -34,6 +35,7 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
         yield _unrouted(status, facts)
     yield from _timers(status, facts)
     yield from _captures(status, facts)
+    yield from _unapplied_captures(facts)
     yield from _endpoints(status, facts)
     yield from _missing_topics(facts)
     if status.is_served:
@@ -141,6 +143,11 @@ def _captures(status: Status, facts: FindingFacts) -> Iterator[Finding]:
             since = facts.time_ago(each.oldest_due_age_s or 0.0)
             advice = faulty_jobs_advice(jobs, cap=each.display_cap("due", "later"))
             yield _finding_from_advice("capture_rows_unusable", "captures", advice, since)
+
+
+def _unapplied_captures(facts: FindingFacts) -> Iterator[Finding]:
+    for step in filter(is_never_captured, facts.unapplied_captures):
+        yield _finding_from_advice("capture_broken", str(step.table), explain_unapplied(step))
 
 
 def _endpoints(status: Status, facts: FindingFacts) -> Iterator[Finding]:

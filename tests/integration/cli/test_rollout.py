@@ -107,6 +107,8 @@ async def test_single_sync_registers_1000_destinations(relay: Relay, connection:
         "on_dead": {},
         "kept": {},
         "waiting": [],
+        "captures": [],
+        "undeclared_captures": [],
         "set_aside": [],
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other.77', '{}'), ('every.one', '{}')")

@@ -1,5 +1,6 @@
 """`relay sync` registers the configured destinations, and does not undo a newer deployment."""
 
+import json
 import re
 import shlex
 from pathlib import Path
@@ -10,7 +11,9 @@ import pytest
 from relay.database.connection.pool import Database
 from relay.operator.subscriptions.removed_topics import count_removed_topic_jobs
 from tests.integration.cli.jobs import DEAD, RUNNING, Insert
-from tests.integration.cli.running import Relay, configure
+from tests.integration.cli.running import CONFIGURATION, Relay, configure
+from tests.support.endpoints.installation import SECTION, enable
+from tests.support.installation import Installation
 from tests.support.queries import Connection, rows
 
 REGISTRY = "SELECT name, topics, on_dead, generation, retired_at IS NOT NULL FROM outbox.destination ORDER BY name"
@@ -37,6 +40,8 @@ async def test_configured_destinations_are_registered_once(relay: Relay, connect
         "on_dead": {},
         "kept": {},
         "waiting": [],
+        "captures": [],
+        "undeclared_captures": [],
     }
 
 
@@ -96,6 +101,8 @@ async def test_removed_destination_stays_registered_until_it_is_retired(
         "on_dead": {},
         "kept": {},
         "waiting": [],
+        "captures": [],
+        "undeclared_captures": [],
     }
     await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('other', '{}')")
     assert await rows(connection, "SELECT destination FROM outbox.job") == [("finder",)]
@@ -273,3 +280,42 @@ async def test_check_reports_the_generation_that_sync_requires(relay: Relay, con
     configure(configured, "[order.paid]", "[invoice.sent]")
     [generation] = re.findall(r"registry.generation of at least (\d+)", (await relay("check")).out)
     assert (await relay("sync", RELAY_REGISTRY_GENERATION=generation)).code == 0
+
+
+async def test_dry_run_prints_the_plan_and_changes_nothing(
+    relay: Relay, configured: Path, connection: Connection
+) -> None:
+    await insert_backlog(relay, configured, connection)
+    hook = {"url": "https://hooks.example/", "signed": False}
+    destinations = {"billing": hook | {"topics": ["order.paid"], "on_dead": "skip"}, "audit": hook | {"topics": ["*"]}}
+    configure(configured, CONFIGURATION, json.dumps({"destinations": destinations}))
+    state = "SELECT (SELECT json_agg(d ORDER BY name) FROM outbox.destination d), count(*) FROM outbox.operation"
+    before = await rows(connection, state)
+    async with connection.transaction():
+        await connection.execute("LOCK outbox.destination, outbox.job IN EXCLUSIVE MODE")
+        planned = await relay("sync", "--dry-run", "--retire", "search")
+    assert (planned.code, await rows(connection, state)) == (0, before), planned.err
+    assert [line.partition("; once")[0] for line in planned.out.splitlines()] == [
+        "would change billing: topics +order.paid -order.*; on_dead skip",
+        "would register audit: *",
+        "billing has 5 waiting jobs with the topic order.created",
+        "would retire search, which has 7 waiting jobs",
+    ]
+    await relay("sync", "--retire", "search")
+    assert (await relay("sync", "--dry-run", "--retire", "search")).out == "would change nothing\n"
+
+
+async def test_dry_run_is_rejected_like_the_sync(relay: Relay) -> None:
+    await relay("sync", RELAY_REGISTRY_GENERATION="7")
+    planned = await relay("sync", "--dry-run")
+    assert (planned.code, "a newer deployment wrote the registry" in planned.err) == (5, True)
+
+
+async def test_dry_run_lists_changes_to_the_endpoint_topics(installation: Installation, connection: Connection) -> None:
+    await enable(installation)
+    assert await installation.succeed("sync", "--dry-run") == "would change nothing\n"
+    installation.configure({}, endpoints=SECTION | {"topics": {"order.paid": {}, "order.lost": {}}})
+    assert await installation.succeed("sync", "--dry-run") == (
+        "would change the endpoint topic catalog: topics +order.lost -invoice.sent -order.shipped\n"
+    )
+    assert await rows(connection, "SELECT count(*) FROM outbox.topic") == [(3,)]

@@ -150,3 +150,18 @@ async def test_sync_registers_nothing_if_a_signing_secret_is_invalid(run_pod, ne
     code, output = await run_pod(VALUES, "Job relay-sync", **{"relay-billing": "whsec_?"})
     assert (code, "destinations.billing.secrets" in output) == (2, True), output
     assert registry(new_database) == (None, None)
+
+
+async def test_sync_job_creates_a_capture_that_pods_without_the_owners_login_can_check(
+    run_pod, new_database: str
+) -> None:
+    captures = {"order": {"table": "orders", "columns": ["id"]}}
+    config = merge_groups(VALUES["config"], {"captures": captures, "database": {"capture_dsn": secret("tables")}})
+    with psycopg.connect(new_database) as connection:
+        connection.execute("CREATE TABLE orders (id int PRIMARY KEY)")
+    for name in ("Job relay-setup", "Job relay-sync"):
+        code, output = await run_pod(VALUES | {"config": config}, name, tables=new_database)
+        assert code == 0, output
+    assert "created the capture order on public.orders" in output
+    _, output = await run_pod(VALUES | {"config": config}, "Pod relay-check")
+    assert ("1 table: triggers fire" in output, "capture_dsn" in output) == (True, False), output

@@ -1,7 +1,7 @@
 """The sequences of steps in the cluster test. After each step, the release must serve the destination `billing`."""
 
 from tests.release.cluster.helm_release import HelmRelease
-from tests.release.cluster.steps import databases, examples, failures, lifecycle, pods, portal
+from tests.release.cluster.steps import captures, databases, examples, failures, lifecycle, pods, portal
 
 
 async def run_short(release: HelmRelease) -> None:
@@ -23,6 +23,7 @@ async def _test_upgrade_and_roll_back(release: HelmRelease) -> None:
     async with release.traffic.flowing():
         for step in (pods.find_bytecode, lifecycle.helm_test, lifecycle.add_destination, lifecycle.roll_back):
             await release.take(step)
+        await release.take(captures.add_capture)
 
 
 async def run_full(release: HelmRelease, commit: str) -> None:

@@ -2,6 +2,9 @@
 
 import pytest
 
+from relay.config.multidb.list_validation import ListedRow
+from relay.config.multidb.section import listed_sections
+from relay.errors import ConfigError
 from relay.model.captures import DeclaredCapture
 from relay.text.table_names import TableName
 
@@ -58,3 +61,23 @@ def test_a_table_name_is_read_as_in_sql(text, schema, name):
 def test_an_invalid_capture_is_rejected(refused, captures, error):
     (line,) = refused(f"captures: {{{captures}}}")
     assert error in line
+
+
+def test_the_owners_login_does_not_get_the_relays_password(loaded):
+    text = "database: {password: {env: S}, capture_dsn: user=shop}"
+    assert loaded(text, RELAY_DATABASE_DSN="user=relay").database.current_capture_dsn() == "user=shop"
+
+
+def test_an_unreadable_owner_login_is_an_error_only_when_it_is_used(loaded):
+    database = loaded("database: {capture_dsn: {env: UNSET}}").database
+    with pytest.raises(ConfigError, match="UNSET"):
+        database.current_capture_dsn()
+
+
+def test_a_listed_database_gets_the_owners_login_with_its_own_address(loaded):
+    text = "databases: {listed: {dsn: user=relay, query: SELECT, base_capture_dsn: user=shop}}"
+    settings = loaded(text, RELAY_DATABASE_DSN="")
+    [section] = listed_sections(
+        settings.database, settings.databases.listed, [ListedRow("a", {"dbname": "a"})]
+    ).values()
+    assert section.current_capture_dsn() == "user=shop dbname=a"
