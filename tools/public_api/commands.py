@@ -16,7 +16,7 @@ from tools.public_api import shapes
 from tools.public_api.outbox import DETAIL_JOBS, Outbox
 
 # In these command lines, `{name}` is replaced by the id of the destination billing's job with that name.
-BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --offline --json", "check --json", "sync --json")
+BEFORE_SYNC = ("migrate", "migrate --check", "migrate --sql", "check --json", "sync --json")
 READS = (
     "check --schema --json",
     "dead list --json",

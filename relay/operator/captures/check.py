@@ -10,7 +10,7 @@ from relay.database.connection.pool import Database
 from relay.model.captures import EVENTS, Capture, CaptureProblem, DeclaredCapture
 from relay.model.destination import Destination
 from relay.operator.captures.payload_check import check_payloads
-from relay.operator.captures.payload_check.payloads import CapturedTable, Column, declared_table
+from relay.operator.captures.payload_check.payloads import CapturedTable, Column, declared_table, parse_name
 from relay.operator.check_result import CheckResult
 from relay.rules.matching.topics import matches
 from relay.text.counts import pluralize
@@ -92,4 +92,4 @@ async def read_tables(database: Database, captures: Sequence[Capture]) -> list[C
 def _payload_name(capture: Capture) -> TableName | None:
     """A renamed table keeps its old name in payloads."""
     is_renamed = any(each.kind in ("renamed", "replaced") for each in capture.problems)
-    return None if is_renamed else TableName.parse(capture.table)
+    return None if is_renamed else parse_name(capture.table)

@@ -285,3 +285,8 @@ def test_documented_configuration_gets_no_warning(page, name, topic, options):
     known = columns(id="number", team="number", number="number", title="string", is_public="boolean")
     table = CapturedTable(replace(CAPTURE, topic=topic, **options), known)
     assert check({"topics": [f"{topic}.*"], "requests": requests}, [table]) == []
+
+
+def test_applied_table_with_a_name_too_long_for_utf8_is_not_the_declared_one():
+    applied = CapturedTable(replace(CAPTURE, table=f'public."{"я" * 40}"'), COLUMNS)
+    assert not declared_table(DeclaredCapture(TableName("public", "pages"), "pages", None), [applied]).is_inspected

@@ -89,7 +89,7 @@ def _check_empty_payloads(subscription: Subscription) -> Iterator[Problem]:
     """A default does not help here, because a path cannot be looked up in an empty payload at all."""
     for payload in subscription.payloads:
         entry = subscription.entry(payload)
-        names = payload_fields(entry.body) if entry.body else ()
+        names = payload_fields(entry.body) if entry.body else []
         if payload.root is None and (entry.when or names):
             use = f"when applies to {payload.topic}" if entry.when else f"body uses {{{names[0]}}}"
             message = (

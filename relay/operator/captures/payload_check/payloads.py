@@ -53,9 +53,17 @@ class CapturedTable:
         return {*self.capture.key, *filter(None, [self.capture.tenant])}
 
 
+def parse_name(table: str) -> TableName | None:
+    """Parses a name from the catalog, or returns None if it fits only in a database encoding other than UTF-8."""
+    try:
+        return TableName.parse(table)
+    except ValueError:
+        return None
+
+
 def declared_table(declared: DeclaredCapture, applied: Iterable[CapturedTable] = ()) -> CapturedTable:
     """Returns the table as `declared` captures it. If the table is among `applied`, its columns and key are known."""
-    known = next((each for each in applied if TableName.parse(each.name) == declared.table), None)
+    known = next((each for each in applied if parse_name(each.name) == declared.table), None)
     columns, changed, as_text = (
         None if names is None else list(names) for names in (declared.columns, declared.changed, declared.as_text)
     )
