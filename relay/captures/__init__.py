@@ -8,6 +8,7 @@ capture code. The triggers are defined in schema/capture.sql, and snapshots in s
 | listing     | Lists the captured tables with their subscribers and problems                   |
 | records     | Reads each capture's recorded options and state, also without its triggers      |
 | explanation | Determines a capture's subscribers and builds its problem messages; no I/O      |
+| drift       | Explains lost triggers, dropped tables and missed changes; no I/O               |
 | truncation  | Finds the destinations with stale rows after a TRUNCATE, and the remedy; no I/O |
 | planning    | Decides how to apply the declared captures, explained by plan_messages; no I/O  |
 | declared    | Reads the facts for planning                                                    |

@@ -69,14 +69,14 @@ def find_errors(
             recipients=_RECIPIENTS,
             table=table,
         )
-        yield _problem("replaced", "fault", cause, remedy)
+        yield make_problem("replaced", "fault", cause, remedy)
         return
     if not enabled:
         cause = (
             f"a trigger on {table} or one of its partitions was disabled, dropped or replaced, so changes produce no "
             "events"
         )
-        yield _problem("disabled", "fault", cause, f"{_RECAPTURE}, then {snapshot_advice(table)}")
+        yield make_problem("disabled", "fault", cause, f"{_RECAPTURE}, then {snapshot_advice(table)}")
     missing_required = [name for name in missing if name in capture.key or name == capture.tenant]
     if missing:
         names = ", ".join(json.dumps(name, ensure_ascii=False) for name in missing)
@@ -89,12 +89,12 @@ def find_errors(
             remedy += f", then {snapshot_advice(table)}"
         elif set(missing) & set(capture.columns or ()):
             remedy += f"; if the column was renamed, its values have not been sent since, so {snapshot_advice(table)}"
-        yield _problem("column_gone", "fault", cause, remedy)
+        yield make_problem("column_gone", "fault", cause, remedy)
     if not key_is_primary and not set(missing) & set(capture.key):
         cause = (
             f"the primary key of {table} has changed since it was captured, so two rows can have the same entity key"
         )
-        yield _problem("key_changed", "fault", cause, _RECAPTURE)
+        yield make_problem("key_changed", "fault", cause, _RECAPTURE)
 
 
 def shared_topic_error(capture: CaptureDefinition, others: Sequence[str]) -> CaptureProblem:
@@ -103,7 +103,7 @@ def shared_topic_error(capture: CaptureDefinition, others: Sequence[str]) -> Cap
         f"{capture.table} has the same topic as {join_names(others, 3)}, so rows with equal keys share an entity key"
     )
     remedy = "capture the tables again with the same options but unique topics, or remove all but one of the captures"
-    return _problem("topic_shared", "fault", cause, remedy)
+    return make_problem("topic_shared", "fault", cause, remedy)
 
 
 def catalog_warnings(table: str, warnings: CaptureWarnings) -> Iterator[CaptureProblem]:
@@ -113,43 +113,45 @@ def catalog_warnings(table: str, warnings: CaptureWarnings) -> Iterator[CaptureP
             f"{table} was renamed after it was captured, so payloads use its old name, and replacing it with another "
             "table would go undetected"
         )
-        yield _problem("renamed", "warning", cause, _RECAPTURE)
+        yield make_problem("renamed", "warning", cause, _RECAPTURE)
     if parent := warnings.parent:
         cause = f"{table} has become a partition of {parent}, whose other partitions produce no events"
         remedy = Message(
             f"to capture all partitions, remove this capture and capture {parent}; otherwise capture {table} again; "
             "in both cases, repeat the current options"
         )
-        yield _problem("attached", "warning", cause, remedy)
+        yield make_problem("attached", "warning", cause, remedy)
     if warnings.subscribed:
         verbs = ["insert", "update", "delete", *([] if table in warnings.untracked else ["truncate"])]
         enable = ", ".join(f"ENABLE ALWAYS TRIGGER outbox_capture_{verb}" for verb in verbs)
         cause = f"logical replication writes to {table}, and replicated changes produce no events"
-        yield _problem("replicated", "warning", cause, Message(f"ALTER TABLE {printable_sql(table)} {enable}"))
+        yield make_problem("replicated", "warning", cause, Message(f"ALTER TABLE {printable_sql(table)} {enable}"))
     if warnings.children:
         cause = (
             f"rows in tables that inherit from {table} produce no events and are not included in snapshots "
             f"({join_names(warnings.children, 3)})"
         )
-        yield _problem("children", "warning", cause, "capture each of them, or use partitions")
+        yield make_problem("children", "warning", cause, "capture each of them, or use partitions")
     if warnings.size_warning:
-        yield _problem("large_values", "warning", warnings.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE)
+        yield make_problem(
+            "large_values", "warning", warnings.size_warning.removesuffix(f": {_SPLIT_TABLE}"), _SPLIT_TABLE
+        )
     if warnings.unsorted:
         cause = f"no index matches the primary key order of {table}, so a snapshot sorts the whole table for each batch"
         statement = f"CREATE INDEX CONCURRENTLY ON {printable_sql(table)} ({printable_sql(warnings.unsorted)})"
-        yield _problem("unsorted_key", "warning", cause, Message(statement))
+        yield make_problem("unsorted_key", "warning", cause, Message(statement))
     if table in warnings.untracked:
         cause = (
             f"a TRUNCATE of {table} would not be reported, because its trigger outbox_capture_truncate is missing or "
             "does not fire"
         )
-        yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
+        yield make_problem("truncate_untracked", "warning", cause, _RECAPTURE)
     elif warnings.untracked:
         cause = (
             f"a TRUNCATE of some partitions of {table} would not be reported ({join_names(warnings.untracked, 3)}), "
             "because partitions do not inherit the trigger outbox_capture_truncate"
         )
-        yield _problem("truncate_untracked", "warning", cause, _RECAPTURE)
+        yield make_problem("truncate_untracked", "warning", cause, _RECAPTURE)
 
 
 def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
@@ -161,7 +163,7 @@ def truncation_warnings(capture: Capture) -> Iterator[CaptureProblem]:
             f"snapshot alone deletes nothing) and run `{snapshot_command(capture.table, _ANY_DESTINATION)}`; to clear "
             f"this warning, run `{dismiss_command(capture.table)}`"
         )
-        yield _problem("truncated", "warning", cause, remedy)
+        yield make_problem("truncated", "warning", cause, remedy)
 
 
 def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_size: int) -> CaptureProblem:
@@ -172,7 +174,7 @@ def omitted_rows_warning(table: str, events: int, why: str | None, *, sample_siz
     )
     # Escape `why`: any producer can write it, and it may contain a lone surrogate, which cannot be encoded as UTF-8.
     cause += "" if why is None else f", most recently because {printable(why)}"
-    return _problem("omitted", "warning", cause, f"correct the cause, then {snapshot_advice(table)}")
+    return make_problem("omitted", "warning", cause, f"correct the cause, then {snapshot_advice(table)}")
 
 
 def delivery_warnings(
@@ -192,7 +194,7 @@ def delivery_warnings(
                 "; if that destination should ignore these events, give it a filter first "
                 "(docs/produce/triggers.md#send-only-some-events)"
             )
-        yield _problem("no_subscriber", "warning", cause, remedy)
+        yield make_problem("no_subscriber", "warning", cause, remedy)
     for snapshot in snapshots:
         if snapshot.finished_at is None:
             cause = f"a snapshot of {capture.table} has sent {pluralize(snapshot.sent, 'row')}, and is not finished"
@@ -202,16 +204,17 @@ def delivery_warnings(
                 f"if it was interrupted, run `{snapshot_command(capture.table, snapshot.destination)}` to {purpose}, "
                 "or add --abort to cancel it"
             )
-            yield _problem("snapshot_unfinished", "warning", cause, remedy)
+            yield make_problem("snapshot_unfinished", "warning", cause, remedy)
 
 
 def map_remedies(capture: Capture, change: Callable[[str], str]) -> Capture:
     """Returns the capture with `change` applied to the remedy of each problem."""
-    problems = [_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
+    problems = [make_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
     return replace(capture, problems=problems)
 
 
-def _problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, remedy: str) -> CaptureProblem:
+def make_problem(kind: ProblemKind, level: Literal["warning", "fault"], cause: str, remedy: str) -> CaptureProblem:
+    """Returns a problem whose sentence combines `cause` and `remedy`."""
     return CaptureProblem(kind, level, Advice(cause, remedy), cause, remedy)
 
 
@@ -227,5 +230,5 @@ def snapshot_command(table: str, destination: str | None) -> str:
 
 
 def dismiss_command(table: str) -> str:
-    """Returns the shell command that dismisses the table's TRUNCATE warning."""
+    """Returns the shell command that dismisses the table's warnings about a TRUNCATE or missed changes."""
     return f"relay capture dismiss {shell_quote(table)}"

@@ -5,10 +5,19 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from relay.captures import drift
 from relay.captures import explanation as rules
 from relay.database.connection.pool import Database
 from relay.database.row import Row
-from relay.model.captures import ERROR_DESTINATION, EVENTS, Capture, CaptureDefinition, CaptureSnapshot, CaptureWarnings
+from relay.model.captures import (
+    ERROR_DESTINATION,
+    EVENTS,
+    Capture,
+    CaptureDefinition,
+    CaptureProblem,
+    CaptureSnapshot,
+    CaptureWarnings,
+)
 from relay.text.counts import pluralize
 from relay.text.messages import Advice
 
@@ -75,19 +84,19 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
             for each in omitted_rows
             if each.topic == capture.topic
         ]
+        warnings = [
+            *rules.delivery_warnings(capture, by_topic, capture_snapshots),
+            *(
+                rules.omitted_rows_warning(capture.table, events, why, sample_size=_NEWEST_JOBS)
+                for events, why in omitted
+            ),
+        ]
         return replace(
             capture,
             subscribers=sorted({name for names in by_topic.values() for name in names}),
             snapshots=capture_snapshots,
             omitted=sum(events for events, _ in omitted),
-            problems=[
-                *capture.problems,
-                *rules.delivery_warnings(capture, by_topic, capture_snapshots),
-                *(
-                    rules.omitted_rows_warning(capture.table, events, why, sample_size=_NEWEST_JOBS)
-                    for events, why in omitted
-                ),
-            ],
+            problems=[*capture.problems, *(warnings if capture.has_triggers else ())],
         )
 
     return CaptureList([with_details(each) for each in defined], faulty_jobs)
@@ -96,34 +105,39 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
 async def defined_captures(database: Database) -> list[Capture]:
     """Returns all captures, but lists only those problems that the role outbox_producer is allowed to see.
 
-    These are the problems derived from the system catalog, and the TRUNCATE warning.
+    These are the problems derived from the system catalog, and the warnings about missing events.
     """
     captures = await captures_with_errors(database)
     rows = await database.fetch("capture_warnings", {}) if captures else []
     warnings = {row.table: list(rules.catalog_warnings(row.table, row.into(CaptureWarnings))) for row in rows}
-    return [
-        replace(
-            capture, problems=[*capture.problems, *warnings.get(capture.table, ()), *rules.truncation_warnings(capture)]
-        )
-        for capture in captures
-    ]
+
+    def with_warnings(capture: Capture) -> Capture:
+        found = [*warnings.get(capture.table, ()), *rules.truncation_warnings(capture), *drift.missed_warnings(capture)]
+        return replace(capture, problems=[*capture.problems, *found])
+
+    return [with_warnings(capture) if capture.has_triggers else capture for capture in captures]
 
 
 async def captures_with_errors(database: Database) -> list[Capture]:
-    """Returns the captures with their errors (which cause missing or wrong events), but without warnings."""
+    """Returns the captures with their errors (which cause missing or wrong events).
+
+    The only warning is that a table is gone.
+    """
     rows = await database.fetch("captures", {})
     tables_by_topic = defaultdict[str, list[str]](list)
     for row in rows:
-        if row.successor is None:
+        if row.state in ("active", "disabled"):
             tables_by_topic[row.topic].append(row.table)
     return [_build_capture(row, tables_by_topic[row.topic]) for row in rows]
 
 
 async def truncated_captures(database: Database, captures: Sequence[Capture]) -> list[Capture]:
     """Returns the captures whose table was truncated, with their snapshots."""
-    # Skip replaced tables, which cannot send a snapshot. The TRUNCATE is reported once the new table is captured.
+    # Skip the tables that cannot send a snapshot. The TRUNCATE is reported once the new table is captured.
     truncated = [
-        capture for capture in captures if capture.truncated_at and all(p.kind != "replaced" for p in capture.problems)
+        capture
+        for capture in captures
+        if capture.truncated_at and capture.has_triggers and all(p.kind != "replaced" for p in capture.problems)
     ]
     snapshots = await database.fetch("snapshots", {}) if truncated else []
     return [replace(capture, snapshots=_capture_snapshots(capture, snapshots)) for capture in truncated]
@@ -134,8 +148,18 @@ def _capture_snapshots(capture: Capture, rows: Sequence[Row]) -> list[CaptureSna
 
 
 def _build_capture(row: Row, same_topic_tables: Sequence[str]) -> Capture:
+    problems = _find_problems(row, same_topic_tables)
+    return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=problems)
+
+
+def _find_problems(row: Row, same_topic_tables: Sequence[str]) -> list[CaptureProblem]:
+    definition = row.into(CaptureDefinition)
+    if row.state == "lost":
+        return [drift.lost_error(definition)]
+    if row.state == "gone":
+        return [drift.gone_warning(definition)]
     errors = rules.find_errors(
-        row.into(CaptureDefinition),
+        definition,
         enabled=row.enabled,
         missing=row.missing,
         key_is_primary=row.key_is_primary,
@@ -144,5 +168,5 @@ def _build_capture(row: Row, same_topic_tables: Sequence[str]) -> Capture:
     )
     problems = list(errors)
     if row.successor is None and (others := [table for table in same_topic_tables if table != row.table]):
-        problems.append(rules.shared_topic_error(row.into(CaptureDefinition), others))
-    return row.into(Capture, subscribers=None, snapshots=None, omitted=None, problems=problems)
+        problems.append(rules.shared_topic_error(definition, others))
+    return problems

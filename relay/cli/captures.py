@@ -187,6 +187,8 @@ def _warn(message: str) -> None:
 async def remove(context: click.Context, *, table: str, user: str | None, as_json: bool) -> int:
     """Stop capturing TABLE. Existing jobs are still delivered.
 
+    If the table no longer exists, pass its schema-qualified name to clear the warning about it.
+
     Reads and writes on the table can be blocked for up to 2 s while the command waits for a lock. With multiple
     databases, the command applies to all of them unless you pass --database.
 
@@ -195,8 +197,14 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
     """
 
     async def work(settings: Settings) -> None:
-        async with tables.owned_table(settings.database.as_user(user), table) as owned:
-            result = _Removed(owned.name, await tables.remove(owned))
+        section = settings.database.as_user(user)
+        try:
+            async with tables.owned_table(section, table) as owned:
+                result = _Removed(owned.name, await tables.remove(owned))
+        except tables.TableNotFoundError:
+            if not await tables.forget(section, table):
+                raise
+            result = _Removed(table, removed=True)
         text = f"{printable(result.table)} {'is no longer captured' if result.removed else 'was not captured'}"
         output.print_result(result, text, json=as_json)
 
@@ -296,10 +304,10 @@ async def snapshot(
 @json_option
 @async_command
 async def dismiss(context: click.Context, *, table: str, user: str | None, as_json: bool) -> None:
-    """Dismiss the warning that a captured TABLE was truncated.
+    """Dismiss the warning that a captured TABLE was truncated or has missed changes.
 
-    TRUNCATE produces no events, and this command sends none. If a receiver keeps a copy of the table, empty the copy
-    and send a snapshot with --destination first. The next TRUNCATE is reported again.
+    This command sends no events. If a receiver keeps a copy of the table, empty the copy and send a snapshot with
+    --destination first. The next TRUNCATE or loss of triggers is reported again.
 
     \b
     Example: relay capture dismiss orders --user shop
@@ -307,14 +315,12 @@ async def dismiss(context: click.Context, *, table: str, user: str | None, as_js
     settings = await select_database(context)
     async with tables.owned_table(settings.database.as_user(user), table) as owned, keep_awake(settings, enabled=True):
         result = await tables.dismiss(owned)
-    if result.truncated_at and not result.snapshot_sent:
+    times = {"the TRUNCATE at": result.truncated_at, "the changes missed before": result.missed_at}
+    dismissed = [f"{what} {format_time(time)}" for what, time in times.items() if time]
+    if dismissed and not result.snapshot_sent:
         _warn(
-            "no complete snapshot was sent after this TRUNCATE; if a receiver keeps a copy of the table, empty the "
-            f"copy and run `{snapshot_command(result.table, 'NAME')}`"
+            "no complete snapshot was sent since then; if a receiver keeps a copy of the table, empty the copy and run "
+            f"`{snapshot_command(result.table, 'NAME')}`"
         )
-    text = (
-        f"dismissed the TRUNCATE at {format_time(result.truncated_at)}"
-        if result.truncated_at
-        else "no TRUNCATE to dismiss"
-    )
+    text = f"dismissed {' and '.join(dismissed)}" if dismissed else "nothing to dismiss"
     output.print_result(result, f"{printable(result.table)}: {text}", json=as_json)

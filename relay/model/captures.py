@@ -16,6 +16,7 @@ EVENTS = ("created", "updated", "deleted")
 #: exists without its triggers, a `gone` table does not exist, and a `removed` capture was removed on purpose.
 CaptureState = Literal["active", "disabled", "replaced", "lost", "gone", "removed"]
 ProblemKind = Literal[
+    "lost",
     "disabled",
     "column_gone",
     "key_changed",
@@ -29,6 +30,8 @@ ProblemKind = Literal[
     "unsorted_key",
     "truncate_untracked",
     "truncated",
+    "missed",
+    "table_gone",
     "no_subscriber",
     "snapshot_unfinished",
     "omitted",
@@ -126,7 +129,7 @@ class Capture(CaptureDefinition):
     `subscribers` are the destinations that receive at least one of the capture's three topics; `ep.*` stands for tenant
     endpoints. `omitted` counts recent events that were created without their row data. `subscribers`, `snapshots` and
     `omitted` are None for a database user who has only the outbox_producer role. `truncated_at` is the time of the
-    latest TRUNCATE that has not been dismissed.
+    latest TRUNCATE that has not been dismissed, and `missed_at` the end of the latest period without working triggers.
     """
 
     subscribers: list[str] | None
@@ -134,3 +137,9 @@ class Capture(CaptureDefinition):
     omitted: int | None
     problems: list[CaptureProblem]
     truncated_at: datetime | None
+    missed_at: datetime | None = None
+
+    @property
+    def has_triggers(self) -> bool:
+        """False if the table has lost its triggers or is gone, so that only the capture's record remains."""
+        return all(problem.kind not in ("lost", "table_gone") for problem in self.problems)

@@ -38,18 +38,19 @@ async def check_captures(
         for problem in capture.problems
         if problem.kind not in _MIRROR_ONLY_PROBLEMS or find_mirrors(capture, subscribers)
     ]
-    # Errors and truncations are omitted, because `relay check` already gets them from `relay.operator.findings`.
+    # `relay check` already gets the errors, truncations and missed changes from `relay.operator.findings`.
     results = [
         CheckResult(_SUBJECT, "fault" if _is_unsent(capture, problem, destinations) else "warning", problem.sentence)
         for capture, problem in problems
-        if problem.level == "warning" and problem.kind != "truncated"
+        if problem.level == "warning" and problem.kind not in ("truncated", "missed")
     ]
     if listed.captures and not (problems or listed.faulty_jobs):
         count = pluralize(len(listed.captures), "table")
         results.append(
             CheckResult(_SUBJECT, "ok", f"{count}: triggers fire, columns exist, and each topic has a subscriber")
         )
-    tables = await read_tables(database, listed.captures) if listed.captures and destinations else []
+    present = [capture for capture in listed.captures if capture.has_triggers]
+    tables = await read_tables(database, present) if present and destinations else []
     return results + _check_declared_and_applied(destinations, declared, tables)
 
 

@@ -99,6 +99,9 @@ class Snapshot:
                     f"`{dismiss_command(self._table.name)}` after the snapshot finishes"
                 )
                 self._report(Advice(problem.cause, remedy))
+            elif problem.kind == "missed":
+                remedy = f"run `{dismiss_command(self._table.name)}` after every copy of the table has its snapshot"
+                self._report(Advice(problem.cause, remedy))
             else:
                 self._report(Message("warning: ", problem.sentence))
         [row] = await self._fetch("snapshot_preview", cap=_MAX_COUNTED_ROWS)

@@ -5,7 +5,7 @@ The owner has only the outbox_producer role, so these operations are not recorde
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime
 
 from relay.captures.listing import defined_captures
@@ -20,6 +20,7 @@ from relay.model.captures import Capture
 from relay.text.commands import shell_quote
 from relay.text.escaping import printable_sql
 from relay.text.messages import format_message
+from relay.text.table_names import TableName
 
 _APPLICATION_NAME = "relay capture"
 
@@ -49,11 +50,16 @@ class Table:
 
 @dataclass(frozen=True, slots=True)
 class DismissResult:
-    """The time of the latest dismissed TRUNCATE, if any, and whether a complete snapshot was sent after it."""
+    """The times of the dismissed TRUNCATE and missed changes, and whether a complete snapshot was sent after them."""
 
     table: str
     truncated_at: datetime | None
     snapshot_sent: bool
+    missed_at: datetime | None
+
+
+class TableNotFoundError(RelayError):
+    """No table has the given name."""
 
 
 @contextlib.asynccontextmanager
@@ -93,7 +99,7 @@ async def owned_table(
             [[lookup]] = await database.transact(("find_table", {"name": name}))
             [rows] = await database.transact(("table_info", {"id": lookup.id}))
             if not rows:
-                raise RelayError(
+                raise TableNotFoundError(
                     f"table {name} was not found in the search_path of {user.name} ({lookup.path}): use the "
                     "schema-qualified SQL name, in double quotes if it contains uppercase letters"
                 )
@@ -115,6 +121,8 @@ async def get_capture(table: Table) -> Capture:
     """Returns the capture of a table. Raises RelayError if the table is not captured."""
     for capture in await defined_captures(table.database):
         if capture.table == table.name:
+            if not capture.has_triggers:
+                raise RelayError(capture.problems[0].sentence)
             return capture
     raise RelayError(
         format_message("{name} is not captured; run `relay capture` to list the captured tables", name=table.name)
@@ -143,8 +151,20 @@ async def remove(table: Table) -> bool:
     return bool(removed)
 
 
+async def forget(section: DatabaseSection, name: str) -> bool:
+    """Removes the capture of a table that no longer exists, and returns whether there was one."""
+    try:
+        table = TableName.parse(name)
+    except ValueError:
+        return False
+    async with connect(section) as (database, _):
+        with translate_user_errors():
+            [[(forgotten,)]] = await database.transact(("capture_forget", asdict(table)))
+    return bool(forgotten)
+
+
 async def dismiss(table: Table) -> DismissResult:
-    """Clears the warning that the table was truncated. Raises RelayError if the table is not captured."""
+    """Clears the warnings about a TRUNCATE and missed changes. Raises RelayError if the table is not captured."""
     [row] = await _execute_unless_locked(table, "capture_dismiss")
     return row.into(DismissResult, table=table.name)
 

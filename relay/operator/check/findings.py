@@ -16,6 +16,7 @@ _SUBJECTS: Mapping[FindingCode, str] = {
     "capture_broken": "captures",
     "capture_rows_unusable": "captures",
     "capture_truncated": "captures",
+    "capture_missed_changes": "captures",
     "proxy_down": "tenants",
     "endpoints_failing": "tenants",
     "endpoint_topics_missing": "tenants",

@@ -7,7 +7,7 @@
 --
 -- locks   none.
 -- index   job_due, job_running, job_dead, job_unrouted, timer_due and timer_failed from one end; traffic_pkey. The
---         registry, outbox.last_success, outbox.topic and outbox.endpoint are scanned.
+--         registry, outbox.last_success, outbox.topic, outbox.endpoint and outbox.capture_record are scanned.
 SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending')
     OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'running')
@@ -33,6 +33,7 @@ SELECT row_security_active('outbox.job')
     OR \ir any_capture_broken.sql
     OR EXISTS (SELECT FROM unnest(%(capture_topics)s::text[]) AS w (topic)
                 WHERE w.topic NOT IN (SELECT c.topic FROM outbox.captures() c))
+    OR EXISTS (SELECT FROM outbox.capture_record r WHERE r.missed_at IS NOT NULL AND r.removed_at IS NULL)
     OR %(sends_deletes)s::boolean
        AND EXISTS (SELECT FROM outbox.captures() c WHERE outbox.capture_truncated_at(c.topic) IS NOT NULL)
     OR EXISTS (SELECT

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
+from relay.captures.drift import missed_warnings
 from relay.captures.listing import faulty_jobs_advice
 from relay.captures.truncation import find_mirrors, stale_copy_advice
 from relay.captures.unapplied import explain_unapplied, is_never_captured
@@ -132,7 +133,13 @@ def _timers(status: Status, facts: FindingFacts) -> Iterator[Finding]:
 
 def _captures(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     for capture in facts.captures:
-        yield from (make_finding("capture_broken", capture.table, each.cause, each.remedy) for each in capture.problems)
+        for problem in capture.problems:
+            if problem.level == "fault":
+                yield make_finding("capture_broken", capture.table, problem.cause, problem.remedy)
+        for problem in missed_warnings(capture):
+            yield make_finding(
+                "capture_missed_changes", capture.table, problem.cause, problem.remedy, capture.missed_at
+            )
     for capture in facts.truncated:
         if stale := find_mirrors(capture, facts.expected.delete_subscribers):
             yield _finding_from_advice(

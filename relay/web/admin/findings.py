@@ -72,6 +72,7 @@ _PATHS: dict[FindingCode, str] = {
     "jobs_unrouted": jobs_path(status="unrouted"),
     "capture_broken": "/captures",
     "capture_truncated": "/captures",
+    "capture_missed_changes": "/captures",
     "capture_rows_unusable": jobs_path(destination=ERROR_DESTINATION, status="pending"),
     "proxy_down": ENDPOINT_COUNT_PATHS["waiting"],
     "endpoints_overdue": ENDPOINT_COUNT_PATHS["waiting"],

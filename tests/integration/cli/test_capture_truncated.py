@@ -71,7 +71,7 @@ async def test_capture_list_shows_a_truncate_until_it_is_dismissed(with_search):
     assert "dismissed the TRUNCATE at" in (await run("capture", "dismiss", "orders", *OWNER)).out
     assert (await run("capture")).out.split()[-1] == "ok"
     again = await run("capture", "dismiss", "orders", *OWNER)
-    assert (again.code, again.out, again.err) == (0, "app.orders: no TRUNCATE to dismiss\n", "")
+    assert (again.code, again.out, again.err) == (0, "app.orders: nothing to dismiss\n", "")
 
 
 async def test_snapshot_after_a_truncate_suggests_capture_dismiss(with_search):

@@ -94,12 +94,19 @@ async def test_sampler_emits_one_job_delayed_event_for_a_persistent_problem(conn
     assert await events(connection) == [("delayed", subject, code)]
 
 
-async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connection, pool):
+@pytest.mark.parametrize(
+    "change",
+    [
+        "ALTER TABLE public.item DISABLE TRIGGER outbox_capture_insert",
+        "DROP TABLE public.item; CREATE TABLE public.item (id integer PRIMARY KEY)",
+    ],
+)
+async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connection, pool, change):
     await prepare(connection, healthy=True)
     await connection.execute("CREATE TABLE public.item (id integer PRIMARY KEY)")
     try:
         await connection.execute("SELECT outbox.capture('public.item')")
-        await connection.execute("ALTER TABLE public.item DISABLE TRIGGER outbox_capture_insert")
+        await connection.execute(change)
         await sample(pool)
     finally:
         await connection.execute("DROP TABLE public.item")

@@ -6,15 +6,9 @@ import psycopg
 import pytest
 from psycopg.rows import dict_row
 
-from tests.support.schema.captured import Shop, fetch_value
+from tests.support.schema.captured import REBUILD, Shop, fetch_value
 
 CAPTURE = "SELECT outbox.capture('orders', columns => '{id,status}');"
-REBUILD = """
-CREATE TABLE rebuilt (id int PRIMARY KEY, status text, total int, account text);
-INSERT INTO rebuilt SELECT * FROM orders;
-DROP TABLE orders;
-ALTER TABLE rebuilt RENAME TO orders;
-"""
 SWAP = "ALTER TABLE orders RENAME TO retired; CREATE TABLE orders (LIKE retired INCLUDING INDEXES);"
 STOP = "SELECT outbox.stop_capture('orders');"
 DISABLE = "ALTER TABLE orders DISABLE TRIGGER outbox_capture_update;"

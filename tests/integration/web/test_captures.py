@@ -4,7 +4,7 @@ import pytest
 
 from relay.web.admin.access import Role
 from tests.support.samples import ASLEEP
-from tests.support.schema.captured import Shop, shop, shop_dsn
+from tests.support.schema.captured import REBUILD, Shop, shop, shop_dsn
 from tests.support.web.dashboard import TOKENS, log_in, multidb_site, site
 from tests.support.web.fake_sleep import FakeSleepSource
 
@@ -62,3 +62,12 @@ async def test_reason_for_an_omitted_row_is_shown_only_with_payload_access(
         for response in (await browser.get("/admin/captures"), await program.get("/admin/api/v1/captures")):
             assert "the row was omitted from 1 event" in response.text
             assert ("because ada" in response.text) == shows
+
+
+async def test_page_shows_a_lost_capture_with_the_command_that_restores_it(shop: Shop) -> None:
+    shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}')")
+    shop.owner.execute(REBUILD)
+    async with multidb_site({"north": shop.dsn}) as found, found.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/databases/north/captures")).text
+    assert "relay capture add app.orders --topic orders --column id --database north" in page

@@ -40,6 +40,13 @@ CREATE TABLE orders (id serial PRIMARY KEY, status text, total int, account text
 CREATE TABLE low PARTITION OF orders FOR VALUES FROM (0) TO (100);
 CREATE TABLE high PARTITION OF orders FOR VALUES FROM (100) TO (200);
 """
+#: Replaces `orders` with a copy, which has no triggers.
+REBUILD = """
+CREATE TABLE rebuilt (id int PRIMARY KEY, status text, total int, account text);
+INSERT INTO rebuilt SELECT * FROM orders;
+DROP TABLE orders;
+ALTER TABLE rebuilt RENAME TO orders;
+"""
 
 
 class Event(NamedTuple):

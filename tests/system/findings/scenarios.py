@@ -28,6 +28,7 @@ LONG_AGO = "now() - interval '20 min'"
 ALL_DONE = "SELECT bool_and(status IN ('done', 'discarded')) FROM outbox.job"
 FAILED = "SELECT count(*) > 0 FROM outbox.attempt"
 TABLE = "CREATE TABLE orders (id text PRIMARY KEY, note text); SELECT outbox.capture('orders', topic => 'order')"
+REBUILD = "CREATE TABLE fresh (LIKE orders INCLUDING ALL); DROP TABLE orders; ALTER TABLE fresh RENAME TO orders"
 TIMER = "SELECT outbox.schedule('order.reminder', 'order-42', now(), '{}')"
 NO_REMINDER = "ALTER TABLE outbox.job ADD CONSTRAINT no_reminder CHECK (topic <> 'order.reminder')"
 
@@ -394,6 +395,28 @@ async def no_replica_runs(harness):
 
 
 @scenario(None, "capture_broken", checked=1)
+async def captured_table_is_rebuilt(harness):
+    await harness.start()
+    await harness.sql(TABLE)
+    await harness.sql(REBUILD)
+    finding = yield
+    assert finding["subject"] == "public.orders"
+    await harness.apply(finding, "capture add")
+    await harness.sql("INSERT INTO orders VALUES ('sent'); SELECT outbox.capture_dismiss('orders')")
+    await harness.receiver.wait_for(1)
+
+
+@scenario(None, "capture_missed_changes")
+async def lost_capture_is_restored(harness):
+    await harness.start()
+    await harness.sql(TABLE)
+    await harness.sql(f"{REBUILD}; INSERT INTO orders VALUES ('missed')")
+    await harness.sql("SELECT outbox.capture('orders', topic => 'order')")
+    await harness.apply((yield), "capture snapshot", "capture dismiss")
+    await harness.receiver.wait_for(1)
+
+
+@scenario(None, "capture_broken", checked=1)
 async def trigger_of_a_capture_is_disabled(harness):
     await harness.start()
     await harness.sql(f"{TABLE}; ALTER TABLE orders DISABLE TRIGGER USER; INSERT INTO orders VALUES ('missed')")
@@ -401,6 +424,7 @@ async def trigger_of_a_capture_is_disabled(harness):
     assert finding["subject"] == "public.orders"
     await harness.sql("SELECT outbox.capture('orders', topic => 'order')")
     await harness.apply(finding, "capture snapshot")
+    await harness.sql("SELECT outbox.capture_dismiss('orders')")
     await harness.receiver.wait_for(1)
 
 
@@ -413,6 +437,7 @@ async def captured_table_is_swapped_for_another(harness):
     await harness.apply(finding, "capture remove")
     await harness.sql("SELECT outbox.capture('orders', topic => 'order')")
     await harness.apply(finding, "capture snapshot")
+    await harness.sql("SELECT outbox.capture_dismiss('orders')")
     await harness.receiver.wait_for(1)
 
 

@@ -60,7 +60,7 @@ async def test_endpoint_page_and_portal_link_are_scoped_to_the_endpoints_databas
 async def test_suggested_commands_include_the_database_option(admin: httpx.AsyncClient) -> None:
     for path, command in {
         "/": "relay sync --database north<",
-        "/captures": "relay capture add --database north<",
+        "/captures": "relay sync --database north<",
         "/endpoints": "relay endpoint add --database north<",
         "/jobs/130": "`relay route --database north`",
     }.items():
