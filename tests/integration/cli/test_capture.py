@@ -37,6 +37,7 @@ async def test_table_owner_can_add_list_and_remove_a_capture(run: Relay, shop: S
         "table": "app.orders", "topic": "order", "key": ["id"], "columns": ["id", "total"], "changed": ["total"],
         "tenant": "account", "shape": "row", "as_text": ["total"], "subscribers": ["search"], "snapshots": [],
         "omitted": 0, "problems": [], "truncated_at": None,
+        "missed_at": None,
     }  # fmt: skip
     assert (await run("capture", "list", "--json", user="capture_owner")).json["subscribers"] is None
     removed = [(await run("capture", "remove", "orders", "--json", *OWNER)).json["removed"] for _ in range(2)]
@@ -209,7 +210,8 @@ async def test_repeating_capture_add_reenables_the_triggers_of_a_partition(run: 
         SELECT outbox.capture('sales');
         ALTER TABLE rest DISABLE TRIGGER USER""")
     assert [each["kind"] for each in (await run("capture", "--json")).json["problems"]] == ["disabled"]
-    assert (await run("capture", "add", "sales", "--json", *OWNER)).json["problems"] == []
+    problems = (await run("capture", "add", "sales", "--json", *OWNER)).json["problems"]
+    assert [each["kind"] for each in problems] == ["missed"]
 
 
 async def test_status_and_job_show_commands_explain_a_job_routed_to_capture_fault(run: Relay, shop: Shop):

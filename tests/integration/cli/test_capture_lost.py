@@ -70,7 +70,7 @@ async def test_removing_a_lost_capture_clears_the_finding(run: Relay) -> None:
 
 async def test_snapshot_of_a_lost_capture_says_how_to_restore_it(run: Relay) -> None:
     rejected = await run(*SNAPSHOT)
-    assert (rejected.code, "has lost its capture triggers" in rejected.err) == (1, True)
+    assert (rejected.code, "has lost its capture triggers" in rejected.err) == (5, True)
 
 
 async def test_dropped_table_is_only_a_warning_until_its_capture_is_removed(run: Relay, shop: Shop) -> None:

@@ -62,6 +62,21 @@ async def test_incident_check_wakes_a_sleeping_database_only_to_send_an_event(mo
     await receiver.wait_for(1)
 
 
+@pytest.mark.slow
+@modes("sleeping", without=["single", "endpoint", "several", "run"])
+async def test_lost_capture_opens_an_incident_in_a_database_that_never_had_a_job(mode, connection, receiver):
+    await configure(mode, 0.5)
+    await connection.execute("CREATE TABLE public.item (id integer PRIMARY KEY); SELECT outbox.capture('public.item')")
+    try:
+        await mode.start()
+        await until(connection, "SELECT count(*) > 0 FROM outbox.visit")
+        await connection.execute("DROP TABLE public.item; CREATE TABLE public.item (id integer PRIMARY KEY)")
+        await receiver.wait_for(1)
+    finally:
+        await connection.execute("DROP TABLE public.item; DROP SCHEMA outbox_capture CASCADE")
+    assert json.loads(receiver.completed[0].body)["data"]["code"] == "capture_broken"
+
+
 @pytest.mark.long
 @pytest.mark.timeout(300)
 @modes("single", without=["endpoint"])

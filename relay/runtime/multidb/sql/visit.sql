@@ -11,7 +11,8 @@
 -- with the visit (last_visit.sql). Until the previous replica's visit expires, the `findings` column also keeps that
 -- replica's destinations and endpoints, unless this replica serves all of them too (for last_visit.sql).
 --
--- `incidents_due` is true if this replica should run the incident check, which does not wake the database.
+-- `incidents_due` is true if this replica should run the incident check, which does not wake the database. A
+-- broken capture inserts no job that would wake it, so the visit looks for one unless an incident check is scheduled.
 -- `read_only` feeds the metric while no heartbeat does.
 --
 -- The commit is asynchronous, because the next visit rewrites the row if a crash loses it.
@@ -53,7 +54,12 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                         (SELECT b.oid FROM pg_database b WHERE b.datname = current_database()),
                         pg_postmaster_start_time())::text
           END AS change_token,
-          EXISTS (SELECT FROM outbox.incident_state i WHERE i.next_check_at <= now()) AS incidents_due,
+          coalesce((SELECT i.next_check_at <= now() FROM outbox.incident_state i),
+                   CASE WHEN to_regnamespace('outbox_capture') IS NOT NULL
+                         AND \ir incident_subscribed.sql
+                        THEN \ir any_capture_broken.sql
+                        ELSE false
+                   END) AS incidents_due,
           (SELECT \ir read_only_default.sql
                   AND NOT \ir producer_overrides_read_only.sql
           ) AS read_only,
