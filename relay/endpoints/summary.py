@@ -1,7 +1,7 @@
 """Summarizes all endpoints for `relay status`, `relay check`, the dashboard's overview and the gauges."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from relay.database.connection.pool import Database
 from relay.database.statements import Parameters
@@ -23,7 +23,8 @@ class EndpointSummary:
 
     `outage` is set if so many endpoints are failing together that the cause is probably the replicas' network.
     `proxy_down` is set if a live replica's last test of the endpoint proxy failed. `outlook` estimates when the backlog
-    will drain, and is null if no job is waiting or the backlog has not been fully counted.
+    will drain, and is null if no job is waiting or the backlog has not been fully counted. `unlisted_topics` are the
+    topics of the jobs that wait for a replica whose configuration lists them.
     """
 
     counts: EndpointCounts
@@ -33,6 +34,7 @@ class EndpointSummary:
     proxy_down: str | None = None
     outlook: Outlook | None = None
     last_delivery: LastDelivery | None = None
+    unlisted_topics: list[str] = field(default_factory=list)
 
 
 def counts_statement(cap: int) -> tuple[str, Parameters]:

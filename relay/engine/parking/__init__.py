@@ -6,7 +6,8 @@ job out of the due range, where the job keeps blocking its entity's later jobs. 
 *unparks* the job, which makes it due, and claims it immediately.
 
 If a sync has left the topic out and no replica unparks its jobs for a minute, the topic is *abandoned*. Any replica
-then unparks the jobs, and park.sql turns them into dead letters. schema/subscriptions.sql defines the tables.
+then unparks the jobs, and park.sql turns them into dead letters, which follow `on_dead`.
+schema/subscriptions.sql defines the tables.
 
 unparker.py is the loop, and `relay.rules.matching.listing` decides which jobs a replica may send and unpark.
 """

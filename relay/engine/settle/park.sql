@@ -2,8 +2,9 @@
 -- so parking uses neither an attempt nor one of the job's uncounted retries. `locked_by` still fences a late result.
 -- A parked retry's `planned_at` and `not_before` move too, so that expedite_retries.sql leaves the job alone.
 --
--- A job whose topic is abandoned becomes a dead letter that does not block its lane. Its claim counts as an attempt,
--- which records the reason. As with settle.sql, settle_lanes.sql must follow in the same transaction.
+-- A job whose topic is abandoned becomes a dead letter, which keeps its lane if its element of `blocks` is true. Its
+-- claim counts as an attempt, which records the reason. As with settle.sql, settle_lanes.sql must follow in the same
+-- transaction.
 --
 -- fence   (claims, locked_by), as in settle.sql.
 -- locks   This replica's running jobs, as in settle.sql. Then their rows in outbox.unlisted_topic.
@@ -13,10 +14,10 @@ WITH settings AS MATERIALIZED (
     SELECT set_config('lock_timeout', %(lock_timeout)s, true)
 ),
 claimed AS MATERIALIZED (
-    SELECT c.ordinal, j.*
+    SELECT c.ordinal, c.blocks, j.*
       FROM settings,
-           unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[])
-           WITH ORDINALITY AS c (id, claims, locked_by, ordinal)
+           unnest(%(ids)s::bigint[], %(claims)s::integer[], %(locked_by)s::text[], %(blocks)s::boolean[])
+           WITH ORDINALITY AS c (id, claims, locked_by, blocks, ordinal)
      CROSS JOIN LATERAL (
            SELECT k.id, k.topic, k.claims, k.attempts,
                   CASE WHEN starts_with(k.destination, 'ep.') THEN 'ep.*' ELSE k.destination END AS destination,
@@ -49,7 +50,7 @@ recorded AS (
 )
 UPDATE outbox.job j
    SET status = CASE WHEN d.is_dead THEN 'dead' ELSE 'pending' END,
-       holds_lane = NOT d.is_dead,
+       holds_lane = NOT d.is_dead OR d.blocks,
        finished_at = CASE WHEN d.is_dead THEN now() END,
        run_at = CASE WHEN d.is_dead THEN j.run_at ELSE d.until END,
        planned_at = CASE WHEN d.attempts > 1 AND NOT d.is_dead THEN d.until END,

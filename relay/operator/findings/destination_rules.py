@@ -16,7 +16,7 @@ from relay.model.delivery import ErrorClass
 from relay.model.finding import MAX_TOPICS, Finding, FindingCode, make_finding
 from relay.operator.findings import headline_counts
 from relay.operator.findings.facts import ExampleJobs, FailingTopics, FindingFacts
-from relay.operator.findings.unlisted import unlisted_finding
+from relay.operator.findings.unlisted import abandoned_topic_fix, unlisted_finding
 from relay.operator.ping_advice import suggest_remedy
 from relay.operator.status.snapshot import DestinationStatus, Status
 from relay.rules.diagnosis.destination_condition import LastError, describe_blocker
@@ -527,6 +527,7 @@ class _DestinationRules:
         )
         pronoun = "it" if dest.dead == 1 else "them"
         advice = f"{fix} and redrive {pronoun}, or discard {pronoun}"
+        remedy, advice = abandoned_topic_fix(dest.name, jobs.death) or (remedy, advice)
         finding = self._make_finding("dead_letters", cause, remedy, jobs.dead_since, advice)
         return replace(
             finding,

@@ -19,6 +19,7 @@ from relay.model.captures import ERROR_DESTINATION
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import Finding
 from relay.model.fleet import HEARTBEAT_S, Disagreement
+from relay.model.subscription import UnlistedTopic
 from relay.model.traffic import LastDelivery, Traffic
 from relay.model.watermarks import UnfinishedListing
 from relay.multidb.sleep_status import Asleep, fallback_condition, sleep_status
@@ -70,7 +71,8 @@ class DestinationStatus:
     `discarded_last_hour` is the number of discarded jobs per rule.
 
     `failing_since` is the time since which all attempts have failed. `last_error` is the newest error that occurred in
-    the last 10 minutes or belongs to a job that is still undelivered.
+    the last 10 minutes or belongs to a job that is still undelivered. `unlisted_topics` are the topics of the jobs that
+    wait for a replica whose configuration lists them.
     """
 
     name: str
@@ -98,6 +100,7 @@ class DestinationStatus:
     capped: list[str] = field(default_factory=list)
     outlook: Outlook | None = None
     last_delivery: LastDelivery | None = None
+    unlisted_topics: list[str] = field(default_factory=list)
 
     @property
     def unfinished(self) -> int:
@@ -240,9 +243,10 @@ async def load_status_and_count(
     missing, stale or insufficient, this function runs its own full count.
     """
     cap = per_destination(COUNT_CAP, registered, minimum=MIN_CAP_PER_DESTINATION)
-    samples, [vacuum], setting, counts = await database.transact(
-        ("sample", {}), ("vacuum", {}), ("endpoint_setting", {}), ("backlog", {})
+    samples, [vacuum], setting, counts, [(unlisted,)] = await database.transact(
+        ("sample", {}), ("vacuum", {}), ("endpoint_setting", {}), ("backlog", {}), ("unlisted_topics", {})
     )
+    parked = [each for each in map(UnlistedTopic._make, unlisted) if each.has_jobs]
     watermark = watermarks.deserialize(samples[0].mark) if samples else None
     listing = await watermarks.list_unfinished_since(database, watermark)
     rows, [(unrouted,)], replicas, visits, published, attempts, fingerprints = await database.transact(
@@ -267,12 +271,17 @@ async def load_status_and_count(
             last_hour=traffic.get((destination.name, 60)),
             disagreement=disagreeing.get(destination.name),
             discarded_last_hour=discards.get(destination.name, {}),
+            unlisted_topics=[each.topic for each in parked if each.destination == destination.name],
         )
         for destination in build_destination_statuses(rows, listing, cap=cap)
     ]
     enabled = any(row.enabled for row in setting)
     endpoints = (
-        replace(await load_summary(database, traffic), last_delivery=last_delivery_by_name[ALL_ENDPOINTS])
+        replace(
+            await load_summary(database, traffic),
+            last_delivery=last_delivery_by_name[ALL_ENDPOINTS],
+            unlisted_topics=[each.topic for each in parked if each.destination == ALL_ENDPOINTS],
+        )
         if setting
         else None
     )

@@ -18,7 +18,7 @@ from relay.model.traffic import LastDelivery, Traffic
 from relay.operator.status.snapshot import DestinationStatus
 from relay.rules.diagnosis.backlog import DrainEta, describe_next_try, estimate_drain
 from relay.rules.diagnosis.destination_condition import WAITS_FOR_VISIT
-from relay.text.counts import pluralize
+from relay.text.counts import format_topics, pluralize
 from relay.text.times import format_duration
 
 Tone = Literal["bad", "warn", "good", ""]
@@ -30,6 +30,7 @@ STATES: Mapping[str, Tone] = {
     "unknown": "bad",
     "misconfigured": "bad",
     "paused": "warn",
+    "topic unlisted": "warn",
     "web pages": "warn",
     "degraded": "warn",
     "late": "warn",
@@ -72,6 +73,8 @@ _STALLED_TEXTS = {
 }
 # Shown when only scheduled jobs remain, so that an operator does not remove the destination believing it is empty.
 _ONLY_SCHEDULED = DrainEta(-1.0, "no backlog, only scheduled jobs")
+# Parked jobs are stored like postponed jobs, so the usual estimate would promise a retry.
+_UNLISTED = DrainEta(math.inf, "stuck until a replica lists the topic")
 
 
 class CappedNumber(NamedTuple):
@@ -171,8 +174,9 @@ def _destination_row(status: DestinationStatus, codes: Collection[FindingCode]) 
     ):
         when = _next_try_text(status) if stalled_text == _STALLED_TEXTS["failing"] else None
         drain_eta = DrainEta(math.inf, f"{stalled_text}; {when}" if when else stalled_text)
-    elif "topic_unlisted" in codes:
-        drain_eta = DrainEta(math.inf, "stuck until a replica lists the topic")
+    elif status.unlisted_topics:
+        drain_eta = _UNLISTED
+    has_backlog = waiting.value or waiting.more or status.unlisted_topics
     return DestinationRow(
         name=status.name,
         state=state,
@@ -182,7 +186,7 @@ def _destination_row(status: DestinationStatus, codes: Collection[FindingCode]) 
         waiting=waiting,
         late_s=_late_s(status),
         dead=CappedNumber(status.dead, "dead" in status.capped),
-        drain_eta=drain_eta if waiting.value or waiting.more else _ONLY_SCHEDULED if status.scheduled else None,
+        drain_eta=drain_eta if has_backlog else _ONLY_SCHEDULED if status.scheduled else None,
     )
 
 
@@ -200,6 +204,8 @@ def _state_note(status: DestinationStatus, state: str) -> str:
         return status.delay_reason
     if status.last_error and state in {"failing", "degraded"}:
         return f"last error: {status.last_error.detail}"
+    if status.unlisted_topics:
+        return f"jobs are waiting for a replica that lists {format_topics(status.unlisted_topics)}"
     if state == "web pages":
         return "the receiver returns web pages, so jobs may be marked done without being processed"
     return f"asleep: a due job {WAITS_FOR_VISIT}" if status.due and status.condition and status.condition.asleep else ""
@@ -221,6 +227,7 @@ def _display_state(status: DestinationStatus, codes: Collection[FindingCode]) ->
     if status.retired or not status.registered:
         return "retired" if status.retired else "unknown"
     states = [_STATE_BY_FINDING[code] for code in codes if code in _STATE_BY_FINDING]
+    states += ["topic unlisted"] if status.unlisted_topics else []
     if status.delay_reason:
         states.append(
             "throttled" if status.condition and (status.condition.replicas or status.condition.asleep) else "not served"
@@ -234,16 +241,20 @@ def _endpoints_row(summary: EndpointSummary, codes: Collection[FindingCode]) -> 
     counts, outlook = summary.counts, summary.outlook
     states = [_ENDPOINTS_STATE_BY_FINDING[code] for code in codes if code in _ENDPOINTS_STATE_BY_FINDING]
     states += ["degraded" if counts.failing else "dead letters" if counts.dead else "ok"]
+    states += ["topic unlisted"] if summary.unlisted_topics else []
     state = min(states, key=_RANKS.__getitem__)
     waiting = CappedNumber(outlook.waiting) if outlook else CappedNumber(counts.waiting, counts.waiting_more)
     per_s = summary.last_delivery.per_s if summary.last_delivery else 0.0
     drain_eta = (
         DrainEta(math.inf, _STALLED_TEXTS[state])
         if state in _STALLED_TEXTS
+        else _UNLISTED
+        if summary.unlisted_topics
         else estimate_drain(outlook, per_s, has_dead=bool(counts.dead))
     )
     if drain_eta.in_s < math.inf and counts.healthy < counts.total:
         drain_eta = DrainEta(drain_eta.in_s, f"{drain_eta.text}; longer for failing or stopped endpoints")
+    has_backlog = waiting.value or waiting.more or summary.unlisted_topics
     return DestinationRow(
         name=ALL_ENDPOINTS,
         state=state,
@@ -253,7 +264,7 @@ def _endpoints_row(summary: EndpointSummary, codes: Collection[FindingCode]) -> 
         waiting=waiting,
         late_s=outlook.late_s if outlook else None,
         dead=CappedNumber(counts.dead, counts.dead_more),
-        drain_eta=drain_eta if waiting.value or waiting.more else _ONLY_SCHEDULED if counts.waiting else None,
+        drain_eta=drain_eta if has_backlog else _ONLY_SCHEDULED if counts.waiting else None,
     )
 
 
@@ -313,6 +324,8 @@ def break_down_jobs(status: DestinationStatus) -> JobBreakdown:
     # `outlook` comes from a count taken at a different time, so clamp its numbers to make the parts add up.
     not_running = status.waiting - status.running
     retrying = min(not_running, status.outlook.retrying) if status.outlook else 0
+    if status.unlisted_topics:
+        retrying = min(retrying, status.retrying)  # `outlook` includes the parked jobs, which have not failed
     behind = min(not_running - retrying, max(status.blocked, status.outlook.behind)) if status.outlook else 0
     return JobBreakdown(
         CappedNumber(not_running - retrying - behind), running, CappedNumber(retrying), CappedNumber(behind), scheduled

@@ -77,6 +77,9 @@ def _write_action(words: list[str]) -> Action | None:
         case [group, verb, "--destination", name] if (group, verb) in _BULK_BUTTONS:
             label, path = _BULK_BUTTONS[group, verb]
             action = Action(label, f"{path}?{urlencode({'destination': name})}")
+        case [group, verb, "--destination", name, "--topic", topic] if (group, verb) in _BULK_BUTTONS:
+            label, path = _BULK_BUTTONS[group, verb]
+            action = Action(label, f"{path}?{urlencode({'destination': name, 'topic': topic})}")
         case ["job", "cancel", "--unrouted"]:
             action = Action("Cancel jobs", "/jobs/cancel?all=1&status=unrouted")
         case ["route"]:

@@ -67,7 +67,7 @@ _PARAMETERS = {
         "lease_s": 90.0,
         "inline_bytes": 1 << 20,
     },
-    "park": {**_LEASE, "lock_timeout": "1s", "replica": "gone", "detail": ""},
+    "park": {**_LEASE, "lock_timeout": "1s", "replica": "gone", "detail": "", "blocks": [True]},
     "unpark": {**_UNLISTED, "batch_size": 100},
     "unlisted_topic_lock": _UNLISTED,
     "unlisted_topic_delete": _UNLISTED,

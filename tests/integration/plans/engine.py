@@ -383,7 +383,9 @@ CASES = {
     ),
     "settle_discarded": Case("settle_discarded", lambda p: settle_discarded_parameters(superseded(p)), WRITES),
     "park": Case(
-        "park", lambda p: {**settle_discarded_parameters(superseded(p)), "replica": "r", "detail": ""}, WRITES
+        "park",
+        lambda p: {**settle_discarded_parameters(superseded(p)), "replica": "r", "detail": "", "blocks": []},
+        WRITES,
     ),
     "membership_read": given("membership_read", {}),
     "move_retired_jobs": given(

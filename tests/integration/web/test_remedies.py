@@ -56,7 +56,7 @@ def test_destination_name_is_url_encoded_in_a_remedy_link() -> None:
         "relay sync",
         "rate_per_s: 2",
         "relay ping unconfigured",
-        "relay job cancel --destination billing --topic a",
+        "relay job cancel --destination billing --entity a",
         "relay job cancel --destination billing --database other",
         f"relay job cancel --destination {shell_quote('a`b')}",
         "relay resume 'a",

@@ -1,6 +1,7 @@
 """A replica sends a routed job only if its own configuration lists the job's topic."""
 
 import json
+import re
 
 import pytest
 
@@ -144,11 +145,11 @@ async def test_draining_replica_does_not_send_a_topic_that_is_registered_later(
 
 
 @pytest.mark.parametrize("step", [("sync",), (*MIGRATE, "--until-idle")], ids=["sync", "migrate"])
-async def test_jobs_of_an_abandoned_topic_become_dead_letters_that_do_not_block(installation, deploy, connection, step):
+async def test_jobs_of_an_abandoned_topic_do_not_block_with_on_dead_skip(installation, deploy, connection, step):
     deploy("one", "a", "b")
     await installation.succeed("sync")
     await insert(connection, "b", "b", "a")
-    deploy("one", "a")
+    deploy("one", "a", on_dead="skip")
     await installation.succeed(*step)
     await installation.succeed(*UNTIL_IDLE)
     assert await value(connection, "SELECT count(*) FROM outbox.job WHERE status IN ('pending', 'blocked')") == 3
@@ -157,6 +158,47 @@ async def test_jobs_of_an_abandoned_topic_become_dead_letters_that_do_not_block(
     assert await rows(connection, JOBS) == [("b", "dead", 1), ("b", "dead", 1), ("a", "done", 1)]
     assert summary["dead"] == 2
     assert "no replica's configuration lists the topic b" in await installation.succeed("dead", "list")
+
+
+async def park_removed_topic(installation, deploy, connection):
+    """Removes the topic b while one entity has the jobs b, b and a, and lets a replica park the first."""
+    deploy("one", "a", "b")
+    await installation.succeed("sync")
+    await insert(connection, "b", "b", "a")
+    deploy("one", "a")
+    await installation.succeed("sync")
+    await installation.succeed(*UNTIL_IDLE)
+
+
+@pytest.mark.parametrize("is_wanted", [True, False], ids=["send the jobs", "drop the jobs"])
+async def test_removed_topic_blocks_its_entity_until_the_finding_is_followed(
+    installation, deploy, connection, receiver, is_wanted
+):
+    await park_removed_topic(installation, deploy, connection)
+    await connection.execute(LONG_AGO)
+    await installation.succeed(*UNTIL_IDLE)
+    assert await rows(connection, JOBS) == [("b", "dead", 1), ("b", "blocked", 0), ("a", "blocked", 0)]
+    findings = json.loads((await installation.command("status", "--json")).output)["findings"]
+    [remedy] = [each["remedy"] for each in findings if each["code"] == "dead_letters"]
+    sync, redrive, cancel, discard = (command.split() for command in re.findall("`relay (.*?)`", remedy))
+    if is_wanted:
+        deploy("one", "a", "b")
+    for command in (sync, [*redrive, "--yes"]) if is_wanted else ([*cancel, "--yes"], [*discard, "--yes"]):
+        await installation.succeed(*command)
+    await installation.succeed(*UNTIL_IDLE)
+    assert [topic for _, topic in received(receiver)] == (["b", "b", "a"] if is_wanted else ["a"])
+    sequences = [int(each.headers["Relay-Sequence"]) for each in receiver.arrivals]
+    assert sequences == sorted(sequences)
+
+
+async def test_status_shows_parked_jobs_before_they_are_a_finding(installation, deploy, connection):
+    await park_removed_topic(installation, deploy, connection)
+    await installation.start()
+    await until(connection, "SELECT EXISTS (SELECT FROM outbox.replica)")
+    output = (await installation.command("status", "crm")).output
+    assert "topic unlisted, jobs are waiting for a replica that lists the topic b" in output
+    assert "stuck until a replica lists the topic" in output
+    assert re.search(r"retrying\W+0\n", output, re.IGNORECASE), output
 
 
 async def test_job_keeps_waiting_if_the_latest_sync_listed_its_topic(installation, deploy, connection):
@@ -209,7 +251,9 @@ async def test_catalog_topic_that_a_sync_kept_is_abandoned_unless_a_replica_list
     installation.configure({}, endpoints={**SECTION, "topics": {"a": {}}})
     await installation.succeed("migrate")
     await installation.succeed("sync")
-    await connection.execute("SELECT outbox.add_endpoint('acme', %s, secret => %s)", [receiver.url(), SECRET])
+    await connection.execute(
+        "SELECT outbox.add_endpoint('acme', %s, secret => %s, on_dead => 'block')", [receiver.url(), SECRET]
+    )
     installation.configure({}, endpoints={**SECTION, "topics": {"b": {}}})
     await installation.succeed("sync")
     await insert(connection, "a", "b", tenant="acme")
@@ -218,7 +262,8 @@ async def test_catalog_topic_that_a_sync_kept_is_abandoned_unless_a_replica_list
     if is_served:
         assert await (await installation.spawn("other", (*UNTIL_IDLE, "--json"))).ended() == 0
     await installation.succeed(*UNTIL_IDLE)
-    assert await rows(connection, JOBS) == [("a", "done" if is_served else "dead", 1), ("b", "done", 1)]
+    expected = [("a", "done", 1), ("b", "done", 1)] if is_served else [("a", "dead", 1), ("b", "blocked", 0)]
+    assert await rows(connection, JOBS) == expected
 
 
 @pytest.mark.parametrize("synced", [["a"], []], ids=["other topics", "no topics"])
@@ -233,7 +278,7 @@ async def test_topic_that_was_never_synced_is_abandoned_after_a_revert(installat
     await installation.succeed(*UNTIL_IDLE)
     await connection.execute(LONG_AGO)
     await installation.succeed(*UNTIL_IDLE)
-    assert await rows(connection, JOBS) == [("b", "dead", 1), ("a", "done", 1)]
+    assert await rows(connection, JOBS) == [("b", "dead", 1), ("a", "blocked", 0)]
 
 
 @pytest.mark.parametrize("synced", ["a", "b"], ids=["synced topic", "topic that a start added"])
