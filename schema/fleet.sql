@@ -198,8 +198,7 @@ COMMENT ON COLUMN outbox.visit.findings IS
 -- Multiple databases
 --
 -- The first replica that serves this database with others writes outbox.membership; see relay/runtime/multidb/joining.py.
--- If `scopes_keys` is true, requests append the database's name to the producers' idempotency keys. A row of
--- outbox.shared_pause applies only while outbox.destination has the same `paused_at`.
+-- If `scopes_keys` is true, requests append the database's name to the producers' idempotency keys.
 CREATE TABLE outbox.membership (
     latest      boolean NOT NULL DEFAULT true, -- constant primary key, which limits the table to one row
     name        text    NOT NULL,              -- empty in an upgraded database that has not joined yet
@@ -210,9 +209,15 @@ CREATE TABLE outbox.membership (
 
 COMMENT ON TABLE outbox.membership IS 'The name under which a relay with multiple databases serves this database.';
 
+-- Records who set a destination's pause; see relay/operator/destinations/pause_rules.py. A row applies only while one
+-- of its three start times equals `paused_at` in outbox.destination. Any other pause is the database's own.
 CREATE TABLE outbox.shared_pause (
-    destination text        NOT NULL,
-    paused_at   timestamptz NOT NULL,
+    destination   text        NOT NULL,
+    paused_at     timestamptz NOT NULL, -- the start of a pause of all databases, or -infinity
+    own_at        timestamptz,          -- the start of an operator's pause of this database
+    automatic_at  timestamptz,          -- the start of a pause by a replica
+    covered_why   text,                 -- a second pause that ends no later than the one in effect
+    covered_until timestamptz,
     CONSTRAINT shared_pause_pkey PRIMARY KEY (destination)
 );
 

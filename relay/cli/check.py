@@ -161,7 +161,7 @@ def _scoped_message(result: CheckResult, names: Sequence[str]) -> str:
 
 
 def _suggests_resume(result: CheckResult) -> bool:
-    """Whether a suggested fix includes `relay resume`, which would affect every database unless given --database."""
+    """Whether a suggested fix includes `relay resume`, which needs --database to end a database's own pause."""
     return any(suggests_command(finding.remedy, "resume") for finding in result.findings)
 
 

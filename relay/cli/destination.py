@@ -3,6 +3,7 @@
 import click
 
 from relay.cli import output
+from relay.cli.multidb.kept_pauses import KeptPauses
 from relay.cli.multidb.targets import run_on_all, select_database, targets_all
 from relay.cli.options import (
     add_options,
@@ -95,6 +96,8 @@ async def pause(
     Jobs stay queued and do not use up attempts. Without --for, the pause lasts until you run `relay resume`. If the
     destination is already paused, this command replaces the reason and the end time.
 
+    A pause of all databases leaves longer pauses alone, and lists them. To replace one, pass --database.
+
     \b
     Example: relay pause billing --for 2h --why "their maintenance"
     """
@@ -104,13 +107,22 @@ async def pause(
             registry = Destinations(database, actor=by)
             await registry.reject_unknown(destination, settings.destinations)
             if dry_run:
-                print_text(printable((await registry.forecast(destination, "pause")).sentence))
+                if shared and (kept := await registry.forecast_kept(destination, "pause", for_s=for_s)):
+                    left_alone.report(settings, kept)
+                else:
+                    print_text(printable((await registry.forecast(destination, "pause")).sentence))
                 return
-            paused = await registry.pause(destination, why, for_s=for_s, shared=targets_all(context, configured))
-        print_text(output.paused_text(destination, paused))
+            paused = await registry.pause(destination, why, for_s=for_s, shared=shared)
+        if paused.kept:
+            left_alone.report(settings, paused.kept)
+        else:
+            print_text(output.paused_text(destination, paused))
 
     configured = load_settings(context)
-    return await run_on_all(context, configured, work)
+    shared, left_alone = targets_all(context, configured), KeptPauses(destination, "pause", dry_run=dry_run)
+    code = await run_on_all(context, configured, work)
+    left_alone.summarize()
+    return code
 
 
 @click.command()
@@ -126,6 +138,9 @@ async def resume(
     With --now, a waiting job is sent within 5 s, regardless of retry backoff, an open circuit breaker or a Retry-After
     header. Each replica sends at most one job at first, and continues if that job succeeds.
 
+    A resume of all databases does not end pauses that were set for one database, and lists them. To end one, pass
+    --database.
+
     A sleeping database must wake up first. Unless web.wake_url is set, deliveries resume only when a replica next
     reconnects, which can take up to database.visit_s.
 
@@ -138,13 +153,26 @@ async def resume(
             registry = Destinations(database, actor=by)
             await registry.reject_unknown(destination, settings.destinations)
             if dry_run:
-                print_text(printable((await registry.forecast(destination, "resume", now=now)).sentence))
+                if shared and (kept := await registry.forecast_kept(destination, "resume")):
+                    left_alone.report(settings, kept)
+                else:
+                    print_text(printable((await registry.forecast(destination, "resume", now=now)).sentence))
                 return
             probe_text = _probe_text(settings, asleep=await registry.is_asleep()) if now else ""
-            was_paused = await registry.resume(destination, now=now, why=why)
-        print_text(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probe_text}")
+            if shared:
+                was_paused, kept = await registry.resume_shared(destination, now=now, why=why)
+            else:
+                was_paused, kept = await registry.resume(destination, now=now, why=why), None
+        if kept:
+            left_alone.report(settings, kept)
+        else:
+            print_text(f"{destination} {'is resumed' if was_paused else 'was not paused'}{probe_text}")
 
-    return await run_on_all(context, load_settings(context), work)
+    configured = load_settings(context)
+    shared, left_alone = targets_all(context, configured), KeptPauses(destination, "resume", dry_run=dry_run)
+    code = await run_on_all(context, configured, work)
+    left_alone.summarize()
+    return code
 
 
 def _probe_text(settings: Settings, *, asleep: bool) -> str:

@@ -43,7 +43,7 @@ def _group_lines(first: Finding, group: Mapping[str, Finding]) -> list[str]:
         first = replace(first, cause=f"in {names[0]}, {first.cause}")
     if names[1:]:
         first = replace(first, headline=f"in {names[0]}, {first.headline}")  # counts are for that database only
-    # Always add --database to the suggested command. Without it, `relay resume` would affect every database.
+    # Always add --database to the suggested command. Without it, `relay resume` would keep the database's own pause.
     return _finding_lines(first.in_database("NAME" if names[1:] else names[0]), subject)
 
 

@@ -47,3 +47,10 @@ GRANT SELECT ON outbox.capture_record TO outbox_relay, outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox.capture_records TO outbox_producer, outbox_relay, outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox.owns_table, outbox.record_capture TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox.forget_capture TO outbox_producer, outbox_relay;
+
+-- A database's own pause and a pause of all databases can now exist together, so that neither ends the other.
+ALTER TABLE outbox.shared_pause
+    ADD COLUMN own_at timestamptz,
+    ADD COLUMN automatic_at timestamptz,
+    ADD COLUMN covered_why text,
+    ADD COLUMN covered_until timestamptz;

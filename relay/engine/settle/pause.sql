@@ -4,15 +4,21 @@
 -- Returns the name if the destination was not already paused. An existing pause is left unchanged, because many jobs
 -- can get a 410 and the first reason is the one to show.
 --
--- locks   The destination's row.
--- index   destination_pkey.
+-- locks   The destination's row, then its row in outbox.shared_pause.
+-- index   destination_pkey; shared_pause_pkey.
 WITH paused AS (
     INSERT INTO outbox.destination AS d (name, paused_at, paused_why)
     VALUES (%(name)s, now(), %(why)s)
         ON CONFLICT (name) DO UPDATE
            SET paused_at = now(), paused_until = NULL, paused_why = excluded.paused_why
          WHERE d.paused_at IS NULL
-    RETURNING d.name, d.paused_why
+    RETURNING d.name, d.paused_at, d.paused_why
+),
+-- Unlike an operator's pause of one database, this pause ends when all databases are resumed.
+marked AS (
+    INSERT INTO outbox.shared_pause (destination, paused_at, automatic_at)
+    SELECT p.name, '-infinity', p.paused_at FROM paused p
+        ON CONFLICT (destination) DO UPDATE SET automatic_at = excluded.automatic_at, covered_why = NULL
 ),
 recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)

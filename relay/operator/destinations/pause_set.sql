@@ -1,22 +1,19 @@
 -- Pauses a destination on all replicas, replacing the reason and end time of any earlier pause. Writes an audit log
--- entry unless both are unchanged. The pause ends after `for_s` seconds (heartbeat.sql) or, if `for_s` is null, when
--- resume.sql runs.
+-- entry unless both are unchanged. The pause ends at `until` (heartbeat.sql) or, if that is null, when resume.sql runs.
 --
 -- A running backfill has its own pause, which must last until the backfill ends. In that case the operator's pause is
 -- stored in the backfill's row, and takes effect afterward.
 --
--- Returns whether anything changed, the earlier pause's reason, the end time, and whether a backfill is running.
+-- Returns whether anything changed.
 --
 -- locks   the destination's row, after destination_lock.sql; then the backfill's row, waiting for a backfill batch in
 --         progress.
 -- index   destination_pkey; backfill_pkey.
 WITH requested AS (
-    SELECT u.until,
-           %(why)s || coalesce(to_char(u.until AT TIME ZONE 'UTC', ' ("until" YYYY-MM-DD HH24:MI:SS"Z)"'), '') AS why
-      FROM (SELECT now() + %(for_s)s::float8 * interval '1 s' AS until) u
+    SELECT %(why)s::text AS why, %(until)s::timestamptz AS until
 ),
 pause AS MATERIALIZED (
-    SELECT d.name, a.why, a.until, e.why AS earlier_why, b.destination IS NOT NULL AS backfilled,
+    SELECT d.name, a.why, a.until, b.destination IS NOT NULL AS backfilled,
            (a.why, a.until) IS DISTINCT FROM (e.why, e.until) AS changed
       FROM requested a
       JOIN outbox.destination d ON d.name = %(name)s
@@ -46,4 +43,4 @@ recorded AS (
       FROM pause p
      WHERE p.changed
 )
-SELECT p.changed, p.earlier_why, p.until, p.backfilled FROM pause p
+SELECT p.changed FROM pause p

@@ -3,10 +3,10 @@
 The delivery engine does not use this module.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
-from typing import Literal
+from datetime import datetime, timedelta
+from typing import Literal, NamedTuple
 
 from relay.database.bisect import apply_skipping_locked
 from relay.database.connection.pool import Database
@@ -18,6 +18,8 @@ from relay.model.endpoints import ALL_ENDPOINTS, EndpointPolicy, is_endpoint
 from relay.model.notification import NotifyCommand
 from relay.model.subscription import Subscription
 from relay.multidb.sleep_status import is_visited, sleep_status, visit_intervals_s
+from relay.operator.destinations.pause_rules import Pause, Pauses, after_pause, after_resume_all
+from relay.operator.destinations.pause_store import load_pauses, write_pauses
 from relay.operator.destinations.remaining_jobs import InheritedJobs, RemainingJobs, count_remaining
 from relay.operator.destinations.reused_names import SetAside, sort_out_old_jobs
 from relay.operator.endpoints.administration import find_tenant
@@ -58,14 +60,23 @@ class RegisteredDestination:
 class PauseResult:
     """The result of pausing a destination. The pause ends automatically at `until`, if set.
 
-    `changed` is false if an identical pause was already in place. `earlier_why` is the reason of the previous pause, if
-    any. `backfilled` is true during a backfill, which keeps the destination paused at least until the backfill ends.
+    `changed` is false if an identical pause was already in place. `earlier_why` is the reason of the pause that was
+    replaced, if any. `backfilled` is true during a backfill, which keeps the destination paused at least until the
+    backfill ends. `kept` is the pause that stays in effect instead of a new pause of all databases.
     """
 
     changed: bool
     earlier_why: str | None
     until: datetime | None
     backfilled: bool
+    kept: Pause | None = None
+
+
+class ResumeResult(NamedTuple):
+    """The result of a resume of all databases in one database. `kept` is the pause that is still in effect."""
+
+    was_paused: bool
+    kept: Pause | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,51 +288,105 @@ class Destinations:
             await self.reject_unknown(destination, configured)
 
     async def pause(
-        self, destination: str, why: str, *, for_s: float | None = None, shared: bool = False
+        self,
+        destination: str,
+        why: str,
+        *,
+        for_s: float | None = None,
+        shared: bool = False,
+        is_confirmed: Callable[[Pause], bool] = lambda _: False,
     ) -> PauseResult:
         """Stops all replicas from claiming a destination's jobs, for `for_s` seconds or until `resume` is called.
 
-        Requests in flight finish normally. Replaces the reason and end time of any earlier pause. `shared` means that
-        the pause is for all databases, including those that are added later.
+        Requests in flight finish normally. Replaces the reason and end time of any earlier pause.
+
+        `shared` means that the pause is for all databases, including those that are added later. It then leaves a
+        longer pause alone, unless the user has confirmed that pause (`is_confirmed`).
         """
-        pause = {"name": destination, "why": why, "for_s": for_s, "actor": self._actor}
-        share = [("pause_share", pause)] if shared else []
-        _, _, [row], *_ = await self._database.transact(
-            ("destination_add", pause), ("destination_lock", pause), ("pause_set", pause), *share
-        )
-        return row.into(PauseResult)
+        async with self._database.transaction() as transaction:
+            await transaction.fetch("destination_add", {"name": destination})
+            await transaction.fetch("destination_lock", {"name": destination})
+            before, now, is_backfilling = await load_pauses(transaction, destination)
+            new, earlier = _new_pause(why, now, for_s, shared=shared), before.current
+            after = after_pause(before.without_current() if earlier and is_confirmed(earlier) else before, new)
+            changed = await write_pauses(transaction, destination, after, actor=self._actor)
+        earlier_why = earlier.text if earlier and earlier is not after.covered else None
+        kept = None if after.current is new else after.current
+        return PauseResult(changed, earlier_why, new.until, is_backfilling, kept)
 
-    async def resume(
-        self, destination: str, *, now: bool = False, why: str | None = None, sends_retry: bool = True
-    ) -> bool:
-        """Ends a pause. Returns false if the destination was not paused.
+    async def resume(self, destination: str, *, now: bool = False, why: str | None = None) -> bool:
+        """Ends every pause of the destination in this database. Returns false if the destination was not paused.
 
-        If `now` is true, all replicas also stop waiting for the circuit breaker or a Retry-After within 5 s. If
-        `sends_retry` is true as well and no job is due, the next waiting retry is made due.
+        If `now` is true, also calls `end_waits`. Raises RelayError during a backfill, but first cancels any operator
+        pause, so that the destination resumes when the backfill ends.
+        """
+        return (await self._resume(destination, lambda _: Pauses(), now=now, why=why)).was_paused
 
-        Raises RelayError during a backfill, but first cancels any operator pause, so that the destination resumes when
-        the backfill ends.
+    async def resume_shared(
+        self,
+        destination: str,
+        *,
+        now: bool = False,
+        why: str | None = None,
+        is_known: Callable[[Pause], bool] = lambda _: True,
+        is_confirmed: Callable[[Pause], bool] = lambda _: False,
+    ) -> ResumeResult:
+        """Like `resume`, as part of a resume of all databases, which leaves this database's own pause alone.
+
+        A form also leaves alone any other pause that it did not show (`is_known`). Any pause ends if `is_confirmed`.
+        """
+
+        def decide(before: Pauses) -> Pauses:
+            if before.current and is_confirmed(before.current):
+                return before.without_current()
+            return before if before.common and not is_known(before.common) else after_resume_all(before)
+
+        return await self._resume(destination, decide, now=now, why=why)
+
+    async def _resume(
+        self, destination: str, decide: Callable[[Pauses], Pauses], *, now: bool, why: str | None
+    ) -> ResumeResult:
+        resume = {"name": destination, "actor": self._actor, "why": why}
+        async with self._database.transaction() as transaction:
+            await transaction.fetch("destination_lock", resume)
+            before, _, is_backfilling = await load_pauses(transaction, destination)
+            if (after := decide(before)).current:
+                await write_pauses(transaction, destination, after, actor=self._actor)
+                return ResumeResult(was_paused=True, kept=after.current)
+            found = await transaction.fetch("backfill_unpause" if is_backfilling else "resume", resume)
+        if is_backfilling:
+            raise _backfilling_error(destination)
+        if now:
+            await self.end_waits(destination, why=why)
+        else:
+            await notify_replicas(self._database, [destination])
+        return ResumeResult(was_paused=bool(found))
+
+    async def end_waits(self, destination: str, *, why: str | None = None, sends_retry: bool = True) -> None:
+        """Makes all replicas stop waiting for the circuit breaker or a Retry-After within 5 s. A pause continues.
+
+        If `sends_retry` is true and no job is due, the next waiting retry is made due.
         """
         resume = {"name": destination, "actor": self._actor, "why": why}
-        await self._database.transact(("backfill_unpause", resume))
-        await self._reject_if_backfilling(destination)
-        retry = [("resume_early_try", resume)] if sends_retry else []
-        end_waits = [("resume_now", resume), *retry] if now else []
-        found, *_ = await self._database.transact(("resume", resume), *end_waits)
-        await notify_replicas(self._database, [destination, NotifyCommand.RESUME.value] if now else [destination])
-        return bool(found)
+        await self._database.transact(("resume_now", resume), *([("resume_early_try", resume)] if sends_retry else []))
+        await notify_replicas(self._database, [destination, NotifyCommand.RESUME.value])
+
+    async def forecast_kept(
+        self, destination: str, verb: Literal["pause", "resume"], *, for_s: float | None = None
+    ) -> Pause | None:
+        """Returns the pause that a pause or resume of all databases would leave alone."""
+        before, now, _ = await load_pauses(self._database, destination)
+        new = _new_pause("", now, for_s, shared=True)
+        after = after_pause(before, new) if verb == "pause" else after_resume_all(before)
+        return None if after.current is new else after.current
 
     async def forecast(
         self, destination: str, verb: Literal["pause", "resume"], *, now: bool = False, may_count: bool = True
     ) -> Forecast:
         """Dry run of a pause or resume: returns what would change. Raises RelayError if it would be rejected."""
-        if verb == "resume":
-            await self._reject_if_backfilling(destination)
+        if verb == "resume" and destination in await backfilling_destinations(self._database):
+            raise _backfilling_error(destination)
         return forecast(await self.status(may_count=may_count), destination, verb, now=now)
-
-    async def _reject_if_backfilling(self, destination: str) -> None:
-        if destination in await backfilling_destinations(self._database):
-            raise RelayError(f"{destination} is being backfilled and will resume when the backfill finishes")
 
     async def status(self, *, may_count: bool = True) -> Status:
         """Returns the outbox status. `may_count` allows counting a large backlog if the replicas have not done so."""
@@ -354,6 +419,14 @@ def unknown_destination_error(destination: str, known: Collection[str]) -> str:
 def locked_destination_error(name: str) -> str:
     """Returns the error message for a destination in `SyncResult.locked`."""
     return f"{name} was not changed: another session holds its row lock in outbox.destination; try again"
+
+
+def _backfilling_error(destination: str) -> RelayError:
+    return RelayError(f"{destination} is being backfilled and will resume when the backfill finishes")
+
+
+def _new_pause(why: str, now: datetime, for_s: float | None, *, shared: bool) -> Pause:
+    return Pause(why, None if for_s is None else now + timedelta(seconds=for_s), "shared" if shared else "own")
 
 
 def _parse_registry(rows: Sequence[Row]) -> list[RegisteredDestination]:

@@ -7,6 +7,7 @@ from datetime import datetime
 from starlette.exceptions import HTTPException
 
 from relay.database.connection.pool import Database
+from relay.operator.destinations.pause_store import load_pauses
 from relay.text.times import format_time, parse_time
 from relay.web.admin.params import get_duration_s
 from relay.web.ui import stale_form
@@ -61,5 +62,5 @@ class Pause:
 
 async def load_pause(database: Database, destination: str) -> Pause:
     """Returns the destination's current pause."""
-    [row] = await database.fetch("pause_get", {"name": destination})
-    return row.into(Pause)
+    (current, _), now, _ = await load_pauses(database, destination)
+    return Pause(current.why, current.until, now) if current else Pause(None, None, now)

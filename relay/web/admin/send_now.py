@@ -55,7 +55,7 @@ class SendNowPages(Pages):
         report = await self._service.run_bulk_action(
             "retry", ids, actor=session.actor, why=why, reset_attempts=reset_attempts, explain_waits=False
         )
-        await registry.resume(name, now=True, why=why, sends_retry=False)
+        await registry.end_waits(name, why=why, sends_retry=False)
         if more or report.refused:
             return self._templating.page(
                 session, "send.html", destination=status, topic=topic, report=report, more=more

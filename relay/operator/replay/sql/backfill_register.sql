@@ -6,7 +6,7 @@
 -- locks   only brief row locks, after registry_lock.sql. Producers are not blocked.
 -- index   destination_pkey; backfill_pkey.
 WITH registered AS (
-    INSERT INTO outbox.destination (name, topics, on_dead, generation, paused_at, paused_why)
+    INSERT INTO outbox.destination AS d (name, topics, on_dead, generation, paused_at, paused_why)
     SELECT b.destination, %(topics)s, %(on_dead)s, %(generation)s, now(),
            format('being backfilled from %%s; if that was interrupted, see `relay check`', b.source)
       FROM outbox.backfill b
@@ -15,7 +15,7 @@ WITH registered AS (
            SET topics = excluded.topics,
                on_dead = excluded.on_dead,
                generation = excluded.generation,
-               paused_at = excluded.paused_at,
+               paused_at = coalesce(d.paused_at, excluded.paused_at),
                paused_until = NULL,
                paused_why = excluded.paused_why
     RETURNING name

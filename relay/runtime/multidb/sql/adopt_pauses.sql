@@ -15,7 +15,7 @@ WITH paused AS (
 ),
 shared AS (
     INSERT INTO outbox.shared_pause (destination, paused_at) SELECT p.name, p.paused_at FROM paused p
-        ON CONFLICT (destination) DO UPDATE SET paused_at = excluded.paused_at
+        ON CONFLICT (destination) DO UPDATE SET paused_at = excluded.paused_at, covered_why = NULL
 )
 INSERT INTO outbox.operation (actor, verb, destination, detail)
 SELECT %(actor)s::text, 'pause', p.name, jsonb_build_object('why', p.paused_why) FROM paused p ORDER BY p.name

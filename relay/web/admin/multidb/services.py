@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
@@ -60,6 +60,7 @@ class DatabaseServices:
         self._directory = directory
         self._create_pool = pool
         self._create_service = create
+        self._list_timeout_s = list_timeout_s
         self._change_timeout_s = change_timeout_s
         self._pools = DatabasePools(directory, pool)
         self._summary_cache = SummaryCache(directory, self._read_summary, list_timeout_s)
@@ -99,9 +100,25 @@ class DatabaseServices:
             return self.sleep_view.cached_findings(database.name).sampled_jobs
         return self._sampled_jobs.get(database.name, frozenset())
 
-    async def change_all(self, action: Callable[[AdminService], Awaitable[object]]) -> dict[str, str | None]:
-        """Runs `action` once per database. Returns each database's error message, or None on success."""
-        members = self._directory.members
+    async def read_each(self, action: Callable[[AdminService], Awaitable[object]], names: Collection[str]) -> None:
+        """Runs `action` on the named databases, and ignores those that fail or take longer than `list_timeout_s`."""
+
+        async def read(section: DatabaseSection) -> object:
+            async with self._temporary_service(section) as service:
+                return await action(service)
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(self._list_timeout_s):
+                await FanOut(self._select(names), read).run()
+
+    def _select(self, names: Collection[str] | None) -> dict[str, DatabaseSection]:
+        return {name: section for name, section in self._directory.members.items() if names is None or name in names}
+
+    async def change_all(
+        self, action: Callable[[AdminService], Awaitable[object]], only: Collection[str] | None = None
+    ) -> dict[str, str | None]:
+        """Runs `action` on all databases, or `only` some. Returns each database's error message, or None on success."""
+        members = self._select(only)
         errors: dict[str, str | None] = dict.fromkeys(members, f"not finished within {self._change_timeout_s:g} s")
 
         async def change(section: DatabaseSection) -> object:
