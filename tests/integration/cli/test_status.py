@@ -73,13 +73,13 @@ async def test_status_json_reports_the_counts_per_destination(relay: Relay, repl
         "registered": True, "retired": False, "paused_why": None, "due": 3, "later": 2, "running": 1, "blocked": 3,
         "blocked_more": False, "dead": 2, "standing_lanes": 1, "done_per_s": 0.0, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
-        "retrying": 1, "scheduled": 1, "failing_since": None, "last_error": None, "capped": [],
+        "retrying": 1, "scheduled": 1, "failing_since": None, "last_error": None, "capped": [], "unlisted_topics": [],
     }  # fmt: skip
     assert by_name["search"] == {
         "registered": True, "retired": False, "paused_why": "reindexing", "due": 1, "later": 0, "running": 0,
         "blocked": 0, "blocked_more": False, "dead": 0, "standing_lanes": 0, "done_per_s": 0.5, "condition": NORMAL,
         "last_5_min": None, "last_hour": None, "disagreement": None, "discarded_last_hour": {},
-        "retrying": 0, "scheduled": 0, "failing_since": None, "last_error": None, "capped": [],
+        "retrying": 0, "scheduled": 0, "failing_since": None, "last_error": None, "capped": [], "unlisted_topics": [],
     }  # fmt: skip
     assert (by_name["attic"]["registered"], by_name["attic"]["retired"]) == (True, True)
     nobody = by_name["nobody"]
