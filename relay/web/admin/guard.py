@@ -237,7 +237,9 @@ class Guard:
         async def endpoint(request: Request) -> Response:
             with current.request_scope(), submission_scope():
                 response = await call_handler(request)
-                if (submission := CURRENT_SUBMISSION.get()) and (cookie := submission.updated_cookie()):
+                if (submission := CURRENT_SUBMISSION.get()) and (
+                    cookie := submission.updated_cookie(response.status_code)
+                ):
                     self.set_cookie(request, response, SUBMITTED_COOKIE, cookie, _SUBMITTED_COOKIE_TTL_S)
             return response
 

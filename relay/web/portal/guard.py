@@ -227,7 +227,9 @@ class Guard:
         async def wrapper(request: Request) -> Response:
             with submission_scope():
                 response = await call_handler(request)
-                if (submission := CURRENT_SUBMISSION.get()) and (cookie := submission.updated_cookie()):
+                if (submission := CURRENT_SUBMISSION.get()) and (
+                    cookie := submission.updated_cookie(response.status_code)
+                ):
                     path, max_age_s = self._home(request), self._policy.session_s + SESSION_RETENTION_S
                     browser.set_cookie(response, self._policy, SUBMITTED_COOKIE, cookie, path=path, max_age_s=max_age_s)
             return response

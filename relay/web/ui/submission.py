@@ -94,9 +94,13 @@ class Submission:
         form_id = dict(self.fields).get(FORM_ID, "") if self.stage == "not_started" else new_form_id()
         return [(FORM_TOKEN, form_token), (FORM_ID, form_id), *self._input()]
 
-    def updated_cookie(self) -> str | None:
-        """Returns the value of SUBMITTED_COOKIE for the response, or None if it does not change."""
-        if self.stage != "started" or (entry := self._entry()) is None:
+    def updated_cookie(self, status: int) -> str | None:
+        """Returns the value of SUBMITTED_COOKIE for a response with this status, or None if it does not change.
+
+        A redirect needs none, because a reload requests its target. Changing a cookie would also evict the form from
+        the browser's back/forward cache, so that Back would show it without its input.
+        """
+        if self.stage != "started" or status == 303 or (entry := self._entry()) is None:
             return None
         return ".".join(sorted([*self._earlier_entries(), entry])[-MAX_REMEMBERED:])
 

@@ -56,6 +56,14 @@ async def filled_in(browser: httpx.AsyncClient) -> dict[str, str]:
     return {FORM_TOKEN: form_token(page), FORM_ID: new_form_id(), "why": TYPED}
 
 
+async def assert_reload_is_harmless(browser: httpx.AsyncClient, path: str) -> None:
+    """After a 303, a browser reloads the redirect's target. Otherwise it posts the form again."""
+    fields = await filled_in(browser)
+    first = await browser.post(path, data=fields)
+    assert REPEATED not in first.text, path
+    assert first.status_code == 303 or REPEATED in (await browser.post(path, data=fields)).text, path
+
+
 @pytest.fixture(scope="module")
 async def proxy(migrated: str) -> AsyncIterator[DroppingProxy]:
     async with DroppingProxy(int(str(conninfo_to_dict(migrated)["port"]))) as found:
@@ -117,9 +125,7 @@ def test_every_post_form_has_an_id_and_labels_for_its_text_fields() -> None:
 
 async def test_no_dashboard_form_is_repeated(admin: httpx.AsyncClient, paths: list[str]) -> None:
     for path in paths:
-        fields = await filled_in(admin)
-        assert REPEATED not in (await admin.post(path, data=fields)).text, path
-        assert REPEATED in (await admin.post(path, data=fields)).text, path
+        await assert_reload_is_harmless(admin, path)
 
 
 async def test_no_form_for_all_databases_is_repeated(database: str) -> None:
@@ -127,15 +133,15 @@ async def test_no_form_for_all_databases_is_repeated(database: str) -> None:
     async with multidb_site({"north": database}) as dashboard, dashboard.browser() as admin:
         await log_in(admin, TOKENS["admin"])
         for path in [path for path in found if path.startswith("/admin/all/")] + ["/admin/databases/north/route"]:
-            fields = await filled_in(admin)
-            assert REPEATED not in (await admin.post(path, data=fields)).text, path
-            assert REPEATED in (await admin.post(path, data=fields)).text, path
+            await assert_reload_is_harmless(admin, path)
 
 
 async def test_no_portal_form_is_repeated(forms: PortalForms) -> None:
     for path in forms.paths:
         fields = {FORM_ID: new_form_id()}
         first = await forms.customer.post(path, fields)
+        if first.status_code == 303:
+            continue
         cookies = f"{portal.COOKIE}={forms.customer.token}; {first.headers['set-cookie'].partition(';')[0]}"
         assert REPEATED not in first.text, path
         assert REPEATED in (await forms.customer.post(path, fields, Cookie=cookies)).text, path
@@ -175,9 +181,9 @@ async def test_reload_after_the_session_has_ended_does_not_claim_that_nothing_wa
     admin: httpx.AsyncClient,
 ) -> None:
     fields = await filled_in(admin)
-    await admin.post(PAUSE, data=fields)
+    await admin.post("/admin/route", data=fields)
     admin.cookies.delete(COOKIE)
-    assert REPEATED in (await admin.post(PAUSE, data=fields)).text
+    assert REPEATED in (await admin.post("/admin/route", data=fields)).text
 
 
 async def test_every_dashboard_form_keeps_its_input_during_an_outage(
