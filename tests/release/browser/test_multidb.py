@@ -49,3 +49,19 @@ async def test_admin_pauses_a_destination_in_all_databases_on_accessible_pages(
         await page.get_by_role("button", name="Pause billing").click()
         await check(page, "Some databases were not updated")
         await expect(page.get_by_role("status")).to_have_text("billing is paused in 1 of 2 databases.")
+
+
+async def test_refresh_keeps_the_typing_in_the_search_field(window: OpenWindow) -> None:
+    async with window(role=None) as page:
+        await page.clock.install()
+        await page.goto("/admin/?search=n")
+        await page.get_by_label("Token").fill(TOKENS["admin"])
+        await page.get_by_role("button", name="Log in").click()
+        await page.get_by_label("Refresh every 10 s").check()
+        await page.get_by_label("Name contains").fill("nth")
+        await page.keyboard.press("ArrowLeft")
+        await page.keyboard.press("ArrowLeft")
+        await page.clock.fast_forward(10_000)
+        await expect(page.locator("#refreshed")).to_contain_text("updated", timeout=30_000)
+        await page.keyboard.type("or")
+        await expect(page.get_by_label("Name contains")).to_have_value("north")

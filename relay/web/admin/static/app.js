@@ -10,6 +10,7 @@ const search = document.querySelector("p#search");
 const KEY = "relay-refresh";
 const MOST_ATTEMPTS = 100;
 const MOST_MATCHES = 50;
+let updatedAt = new Date().toLocaleTimeString();
 
 // Returns a function that finds the element's counterpart after a refresh. Numbers are ignored, because they change.
 function remember(element) {
@@ -24,6 +25,10 @@ function replaceLive(page) {
   const before = document.getElementById("attention")?.textContent;
   const opened = [...live.querySelectorAll("details[open]")].map(remember);
   const focused = live.contains(document.activeElement) ? remember(document.activeElement) : null;
+  // Keep the existing forms, with their input and its selection, in place of their fresh copies.
+  for (const [index, form] of [...live.querySelectorAll("form")].entries()) {
+    page.querySelectorAll("#live form")[index]?.replaceWith(form);
+  }
   live.replaceChildren(...page.getElementById("live").childNodes);
   for (const find of opened) find()?.setAttribute("open", "");
   if (focused) (focused() ?? document.getElementById("main")).focus({ preventScroll: true });
@@ -46,24 +51,50 @@ function showSleep(page) {
   return Boolean(notice);
 }
 
+// After a failed refresh, the content is out of date, so it must not keep reporting that all is well.
+function showFailure(reason) {
+  const notice = document.getElementById("outdated") ?? document.createElement("p");
+  const text = `Refresh failed, so the current state is unknown. ${reason} The data below is from ${updatedAt}.`;
+  Object.assign(notice, { id: "outdated", className: "notice bad", role: "alert" });
+  if (notice.textContent !== text) notice.textContent = text;
+  if (!notice.isConnected) (live ?? document.querySelector("form.filters")).before(notice);
+  document.getElementById("refreshed").textContent = "refresh failed";
+  for (const verdict of live?.querySelectorAll(".good") ?? []) {
+    verdict.classList.remove("good");
+    if (verdict.matches(".badge")) verdict.textContent = "Unknown";
+    else verdict.hidden = true;
+  }
+}
+
+async function fetchPage() {
+  const options = { headers: { "Relay-Refresh": "1" }, redirect: "manual", signal: AbortSignal.timeout(9000) };
+  const response = await fetch(location.href, options).catch(() => null);
+  if (!response) throw new Error("The relay or its database did not respond.");
+  if (response.type === "opaqueredirect") throw new Error("Your session has ended. Reload the page to log in.");
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  // A page that shows a rejected form again has an error status, but its content is current.
+  if (response.ok || page.getElementById("live")) return page;
+  throw new Error(`${page.querySelector("main h1")?.textContent ?? `Status ${response.status}`}.`);
+}
+
 async function refresh(show) {
   if (!box.checked || document.hidden) return;
   const note = document.getElementById("refreshed");
-  if (live && String(getSelection()) && getSelection().containsNode(live, true)) {
-    note.textContent = "paused while text is selected";
-    return;
-  }
   try {
-    const headers = { "Relay-Refresh": "1" };
-    const response = await fetch(location.href, { headers, redirect: "error", signal: AbortSignal.timeout(9000) });
-    const page = new DOMParser().parseFromString(await response.text(), "text/html");
-    // A page that shows a rejected form again has an error status, but its content is current.
-    if (!response.ok && !page.getElementById("live")) throw new Error(String(response.status));
+    const page = await fetchPage();
+    const verdict = (root) => root.getElementById("attention")?.textContent;
+    const isUnchanged = verdict(page) === verdict(document) && !document.getElementById("outdated");
     if (showSleep(page)) return;
+    if (live && isUnchanged && String(getSelection()) && getSelection().containsNode(live, true)) {
+      note.textContent = "paused while text is selected";
+      return;
+    }
     show(page);
-    note.textContent = `updated ${new Date().toLocaleTimeString()}`;
-  } catch {
-    note.textContent = "refresh failed; reload the page";
+    document.getElementById("outdated")?.remove();
+    updatedAt = new Date().toLocaleTimeString();
+    note.textContent = `updated ${updatedAt}`;
+  } catch (error) {
+    showFailure(error.message);
   }
 }
 
