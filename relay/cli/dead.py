@@ -162,7 +162,7 @@ async def redrive(context: click.Context, /, *, force: bool, with_later: bool, *
     endpoints unless you select them with --tenant or --destination.
 
     --limit selects jobs by destination and id, as `relay dead list` shows them, or the oldest first (by id) with
-    --discard-reason. Rejected jobs count toward the limit.
+    --discard-reason. Rejected jobs do not count toward the limit.
 
     To preserve ordering, a job is rejected if later jobs for the same entity may already have been delivered. Pass
     --force to send it anyway, with the Relay-Redrive: true header.

@@ -328,7 +328,7 @@ async def erase(context: click.Context, /, *, discard: bool, **options: Any) -> 
 
     The --why option is required. Selecting jobs by key instead of by ID can scan the entire table, in batches.
 
-    Rejected jobs count toward --limit, and so do erased jobs, which still match --idempotency-key. Timers do not count.
+    Rejected jobs and timers do not count toward --limit.
 
     \b
     Example: relay job erase --entity customers:42 --why "request 17" --dry-run

@@ -17,10 +17,18 @@ from relay.database.statements import Parameters, as_jsonb
 from relay.database.wake import notify_replicas
 from relay.engine.lanes import locking as lanes
 from relay.errors import StoppedError
-from relay.operator.bulk.counting import EligibilityRule, JobGroup, count_batch, predict_report
+from relay.operator.bulk.counting import (
+    EligibilityRule,
+    JobGroup,
+    Limit,
+    allowed_ids,
+    group_jobs,
+    load_groups,
+    predict_report,
+)
 from relay.operator.bulk.delivery_order import batches_in_delivery_order
 from relay.operator.bulk.id_set import IdSet
-from relay.operator.bulk.report import Report, add_summary_reasons
+from relay.operator.bulk.report import Report, Verb, add_summary_reasons
 from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.plan import Scan
@@ -74,10 +82,18 @@ class BulkOperation:
         """Resolves the selection's time range to absolute times no later than now, which excludes newer jobs."""
         return await pin_range(self._database, selection)
 
-    async def select(self, selection: Selection) -> list[int]:
-        """Returns the ids of the selected jobs, so that a preview and its confirmation can use the same jobs."""
-        selection.reject_all_endpoints()
-        return [job.id async for jobs in self._pages(await self.pin(selection)) for job in jobs]
+    async def check(self, verb: Verb, selection: Selection, ids: list[int], **options: bool) -> dict[int, bool]:
+        """Maps each of the jobs, in order, to whether the operation with these options would change it.
+
+        Omits the jobs that the operation would not select at all, except running jobs, which it reports as rejected.
+        """
+        jobs = await load_groups(self._database, await self._drop_unaffected(ids), self._max_ages_s)
+        allowed = allowed_ids(verb, await self._rule(**options), jobs.values())
+        return {
+            job_id: job.id in allowed
+            for job_id, job in jobs.items()
+            if job.status == "running" or self._is_eligible(selection, job)
+        }
 
     def restrict_to_next_count(self) -> None:
         """Restricts later changes to the jobs that the next dry run counts. Other jobs are reported as `left`.
@@ -93,12 +109,14 @@ class BulkOperation:
                 return True
         return False
 
-    async def _pages(self, pinned: Selection, *, by_id: bool = False) -> AsyncIterator[list[JobSummary]]:
+    async def _pages(
+        self, pinned: Selection, limit: Limit | None = None, *, by_id: bool = False
+    ) -> AsyncIterator[list[JobSummary]]:
         """Yields the selected jobs in pages. The jobs of each lane are in delivery order, unless `by_id` is true."""
         if pinned.ids:
             yield (await self._load_summaries(pinned.ids))[: pinned.limit]
             return
-        scans, remaining = await self._plan(pinned), pinned.limit
+        scans, limit = await self._plan(pinned), limit or Limit(pinned.limit)
         if self._needs_full_scan(pinned):
             total, scan_size = await estimate_job_count(self._database), FULL_SCAN_SIZE
             search = Search(self._database, scans, Budget(scan_size), self.progress, total)
@@ -106,9 +124,9 @@ class BulkOperation:
             scan_size = SCAN_SIZE
             search = Search(self._database, scans, Budget(scan_size))
         async for ids in search.batches() if by_id else batches_in_delivery_order(self._database, search, scan_size):
-            jobs = await self._load_eligible(pinned, ids)
-            yield jobs[:remaining]
-            if remaining is not None and (remaining := max(0, remaining - len(jobs))) == 0:
+            jobs = await self._load_eligible(pinned, await self._drop_unaffected(ids))
+            yield jobs[: limit.take(jobs)]
+            if limit.is_reached:
                 return
             if search.can_continue:
                 self._raise_if_stopped()
@@ -116,6 +134,14 @@ class BulkOperation:
     async def _plan(self, pinned: Selection) -> list[Scan]:
         """Returns the scans that find the selected jobs, and that return each lane's jobs in id order."""
         raise NotImplementedError
+
+    async def _rule(self, **options: bool) -> EligibilityRule:
+        """Returns the rule that rejects the selected jobs that the operation must not change."""
+        raise NotImplementedError
+
+    async def _drop_unaffected(self, ids: list[int]) -> list[int]:
+        """Removes the jobs that still match the search although the operation has nothing left to do to them."""
+        return ids
 
     def _is_eligible(self, _pinned: Selection, _job: JobSummary, /) -> bool:
         """Whether the operation still applies to a job that the search found, which may have changed since."""
@@ -125,20 +151,21 @@ class BulkOperation:
         """Whether no index covers the selection, so that the search takes longer than the changes themselves."""
         return not pinned.ids and pinned.discard_reason is not None and pinned.tenant is None
 
-    async def _count_groups(self, pinned: Selection, record: IdSet | None = None) -> list[JobGroup]:
+    async def _count_groups(self, pinned: Selection, limit: Limit, record: IdSet | None = None) -> list[JobGroup]:
         """Counts the selected jobs by group, using the real run's search plan. Adds their ids to `record`, if given."""
         total = await estimate_job_count(self._database) if self._needs_full_scan(pinned) else None
-        groups, remaining, budget = list[JobGroup](), pinned.limit, Budget()
+        groups, budget = list[JobGroup](), Budget()
         search = Search(self._database, await self._plan(pinned), budget, self.progress, total)
-        is_eligible = partial(self._is_eligible, pinned)
         # The order matters only if a limit selects some of the jobs.
         in_order = batches_in_delivery_order(self._database, search, budget.batch_size)
-        async for ids in search.batches() if remaining is None else in_order:
-            batch_groups = await count_batch(
-                self._database, ids, is_eligible, limit=remaining, max_ages_s=self._max_ages_s, record=record
-            )
-            groups += batch_groups
-            if remaining is not None and (remaining := remaining - sum(group.jobs for group in batch_groups)) == 0:
+        async for ids in search.batches() if pinned.limit is None else in_order:
+            found = await load_groups(self._database, await self._drop_unaffected(ids), self._max_ages_s)
+            jobs = {job_id: job for job_id, job in found.items() if self._is_eligible(pinned, job)}
+            selected = list(jobs)[: limit.take(list(jobs.values()))]
+            groups += group_jobs(jobs[job_id] for job_id in selected)
+            if record is not None:
+                record.update(selected)
+            if limit.is_reached:
                 break
             if search.can_continue:
                 self._raise_if_stopped()
@@ -148,7 +175,7 @@ class BulkOperation:
         """Returns the expected number of jobs for the progress display, or None if unknown or not worth counting."""
         if pinned.ids or pinned.limit or self.progress is no_progress or self._needs_full_scan(pinned):
             return len(pinned.ids) or pinned.limit
-        groups = self._counts.pop(pinned, None) or await self._count_groups(pinned)
+        groups = self._counts.pop(pinned, None) or await self._count_groups(pinned, Limit(None))
         return report.matched + sum(group.jobs for group in groups) if groups else None
 
     async def _load_eligible(self, pinned: Selection, ids: list[int]) -> list[JobSummary]:
@@ -181,14 +208,15 @@ class BulkOperation:
         next_batch_s = time.monotonic()
         is_redrive = report.verb == "redrive"
         pinned = await self.pin(selection)
+        limit = Limit(pinned.limit, partial(allowed_ids, report.verb, rule))
         if report.dry_run and not pinned.ids:
-            self._counts[pinned] = await self._count_groups(pinned, self._counted_ids)
+            self._counts[pinned] = await self._count_groups(pinned, limit, self._counted_ids)
             return predict_report(report, self._counts[pinned], rule)
         total = await self._progress_total(pinned, report)
         # During a full table scan, `_pages` reports the progress instead.
         report_progress = no_progress if self._needs_full_scan(pinned) else self.progress
         label = "jobs counted" if report.dry_run else f"jobs {report.past_tense}"
-        async for jobs in self._pages(pinned):
+        async for jobs in self._pages(pinned, limit):
             report_progress(label, report.changed + report.refused + report.left, total)
             report.matched += len(jobs)
             await _reject_missing(self._database, report, selection.ids, jobs)

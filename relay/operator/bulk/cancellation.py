@@ -7,16 +7,16 @@ from typing import Unpack
 from relay.model.delivery import CANCELLABLE
 from relay.operator.bulk.batches import BulkOperation, BulkOptions, discard_jobs
 from relay.operator.bulk.cancel_rules import filter_cancellable
+from relay.operator.bulk.counting import EligibilityRule
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
-from relay.operator.jobs.search.executor import Budget, Search
 from relay.operator.jobs.search.facts import load_facts
-from relay.operator.jobs.search.plan import Facts, Scan, has_tenant_index, plan, status_scans
+from relay.operator.jobs.search.plan import Scan, has_tenant_index, plan, status_scans
 from relay.operator.jobs.search.query import JobQuery
 from relay.operator.jobs.selection import Selection
 from relay.replay.backfills import backfilling_destinations
 
-# The maximum number of running jobs that are counted or listed in a preview; see count_running.sql.
+# The maximum number of running jobs that are counted; see count_running.sql.
 _RUNNING_CAP = 1_000
 
 
@@ -32,20 +32,12 @@ class WaitingJobs(BulkOperation):
         report = Report("cancel", options.get("dry_run", False))
         pinned = await self.pin(selection)
         await self._reject_running(report, pinned)
-        backfilled = await backfilling_destinations(self._database)
         parameters = {"verb": "cancel", "statuses": CANCELLABLE, "actor": self._actor, "why": options.get("why")}
         change_batch = partial(discard_jobs, self._database, parameters)
-        return await self._apply(
-            pinned, report, partial(filter_cancellable, backfilled=backfilled), change_batch, options
-        )
+        return await self._apply(pinned, report, await self._rule(), change_batch, options)
 
-    async def select(self, selection: Selection) -> list[int]:
-        """Returns the selected job ids, then the ids of matching running jobs, which a preview reports as refused."""
-        ids = await super().select(selection)
-        running_limit = _RUNNING_CAP if selection.limit is None else selection.limit - len(ids)
-        query = JobQuery(await self.pin(selection), "running")
-        running = await Search(self._database, status_scans(query, Facts()), Budget()).take(running_limit)
-        return list(dict.fromkeys(ids + running))
+    async def _rule(self, **_options: bool) -> EligibilityRule:
+        return partial(filter_cancellable, backfilled=await backfilling_destinations(self._database))
 
     async def _reject_running(self, report: Report, pinned: Selection) -> None:
         if pinned.unrouted or pinned.ids:

@@ -1,12 +1,11 @@
 """Dry runs of bulk operations: counts the selected jobs in groups, and predicts the report from those counts."""
 
-from collections.abc import Callable, Sequence
-from itertools import islice
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from relay.database.connection.pool import Database
-from relay.operator.bulk.id_set import IdSet
-from relay.operator.bulk.report import Report, add_summary_reasons
+from relay.operator.bulk.report import Report, Verb, add_summary_reasons
 from relay.operator.bulk.summary import JobSummary
 
 #: Takes a report and jobs, returns the jobs that may be changed, and counts the rest as refused in the report.
@@ -21,29 +20,54 @@ class JobGroup(NamedTuple):
     jobs: int
 
 
-async def count_batch(
-    database: Database,
-    batch: list[int],
-    is_eligible: Callable[[JobSummary], bool],
-    *,
-    limit: int | None,
-    max_ages_s: object,
-    record: IdSet | None = None,
-) -> list[JobGroup]:
-    """Counts the first `limit` eligible jobs in a batch of ids, and adds their ids to `record`."""
-    rows = await database.fetch("count_selected", {"ids": batch, "max_ages_s": max_ages_s}) if batch else []
-    jobs = [
-        row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_PLACEHOLDER_FIELDS)
-        for row in rows
-    ]
-    groups = [(job, row.ids) for job, row in zip(jobs, rows, strict=True) if is_eligible(job)]
-    if limit is not None:
-        eligible_ids = {job_id for _, ids in groups for job_id in ids}
-        first_ids = set(islice((job_id for job_id in batch if job_id in eligible_ids), min(limit, len(eligible_ids))))
-        groups = [(job, first_ids.intersection(ids)) for job, ids in groups]
-    if record is not None:
-        record.update(job_id for _, ids in groups for job_id in ids)
-    return [JobGroup(job, len(ids)) for job, ids in groups if ids]
+async def load_groups(database: Database, ids: list[int], max_ages_s: object) -> dict[int, JobSummary]:
+    """Maps each of the jobs that still exists to the representative of its group, in the order of `ids`."""
+    rows = await database.fetch("count_selected", {"ids": ids, "max_ages_s": max_ages_s}) if ids else []
+    found: dict[int, JobSummary] = {}
+    for row in rows:
+        job = row.into(JobSummary, id=row.ids[0], entity_key="" if row.is_ordered else None, **_PLACEHOLDER_FIELDS)
+        found |= dict.fromkeys(row.ids, job)
+    return {job_id: found[job_id] for job_id in ids if job_id in found}
+
+
+def group_jobs(representatives: Iterable[JobSummary]) -> list[JobGroup]:
+    """Counts the jobs of each group, given one representative per job."""
+    jobs = list(representatives)
+    by_id = {job.id: job for job in jobs}
+    return [JobGroup(by_id[job_id], count) for job_id, count in Counter(job.id for job in jobs).items()]
+
+
+def allowed_ids(verb: Verb, rule: EligibilityRule, jobs: Iterable[JobSummary]) -> set[int]:
+    """Returns the ids of the jobs that `rule` allows."""
+    distinct = list({job.id: job for job in jobs}.values())
+    return {job.id for job in rule(Report(verb, dry_run=True), distinct)}
+
+
+class Limit:
+    """The rest of a selection's limit. Rejected jobs do not use it, or repeating the operation would not get past them.
+
+    `allowed` returns the ids of the jobs that count toward the limit. By default, all jobs count.
+    """
+
+    def __init__(self, jobs: int | None, allowed: Callable[[Sequence[JobSummary]], set[int]] | None = None) -> None:
+        self._remaining = jobs
+        self._allowed = allowed or (lambda jobs: {job.id for job in jobs})
+
+    @property
+    def is_reached(self) -> bool:
+        """Whether no more jobs may be selected."""
+        return self._remaining == 0
+
+    def take(self, jobs: Sequence[JobSummary]) -> int:
+        """Returns how many of the first `jobs` fit within the limit, and subtracts them from it."""
+        if self._remaining is None:
+            return len(jobs)
+        allowed = self._allowed(jobs)
+        for index, job in enumerate(jobs):
+            if self._remaining == 0:
+                return index
+            self._remaining -= job.id in allowed
+        return len(jobs)
 
 
 def predict_report(report: Report, groups: Sequence[JobGroup], rule: EligibilityRule) -> Report:

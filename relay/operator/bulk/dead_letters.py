@@ -13,6 +13,7 @@ from relay.engine.resend import choice
 from relay.errors import RelayError
 from relay.operator.bulk import batches
 from relay.operator.bulk.batches import BulkOperation, BulkOptions, ChangedJob, discard_jobs
+from relay.operator.bulk.counting import EligibilityRule
 from relay.operator.bulk.delivered import resend_delivered
 from relay.operator.bulk.redrive import redrive_jobs
 from relay.operator.bulk.redrive_rules import filter_eligible
@@ -126,7 +127,7 @@ class DeadLetters(BulkOperation):
         # A selection without ids would match every dead letter.
         if not done or (selection.ids and selection.limit != 0):
             change_batch = partial(self._redrive_batch, {"force": force, "actor": self._actor, "why": why})
-            rule = partial(filter_eligible, force=force, delivered=delivered)
+            rule = await self._rule(force=force, delivered=delivered)
             await self._apply(selection, report, rule, change_batch, options)
         await resend_delivered(
             self._database,
@@ -168,6 +169,9 @@ class DeadLetters(BulkOperation):
         selection = replace(pinned, without_endpoints=excludes_endpoints(pinned))
         query = JobQuery(selection, "dead", time_column="finished_at")
         return dead_scan(query, await load_facts(self._database, query))
+
+    async def _rule(self, **options: bool) -> EligibilityRule:
+        return partial(filter_eligible, force=options.get("force", False), delivered=options.get("delivered", False))
 
     def _is_eligible(self, pinned: Selection, job: JobSummary, /) -> bool:
         return job.status == "dead" if pinned.discard_reason is None else job.discard_reason is not None

@@ -9,6 +9,7 @@ from relay.database import orphaned_responses
 from relay.database.statements import Parameters
 from relay.engine.lanes import locking as lanes
 from relay.operator.bulk.batches import BulkOperation, BulkOptions, ChangedJob
+from relay.operator.bulk.counting import EligibilityRule
 from relay.operator.bulk.erase_rules import filter_erasable, locked_responses_reason
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
@@ -44,13 +45,10 @@ class Erasure(BulkOperation):
             await self._delete_timers(selection, timers, options.get("why"))
             selection = replace(selection, until=None)
         report.timers = timers.changed if discard else 0
-        await self._apply(selection, report, partial(filter_erasable, discard=discard), change_batch, options)
-        self.stopped_at_limit = not selection.ids and report.matched == selection.limit
+        await self._apply(selection, report, await self._rule(discard=discard), change_batch, options)
+        self.stopped_at_limit = not selection.ids and report.allowed == selection.limit
         if self.stopped_at_limit:
-            # Rejected jobs, and erased jobs with this idempotency key, would fill the same limit again.
-            can_repeat = selection.idempotency_key is None and not report.refused
-            advice = "run the command again" if can_repeat else "run the command again with a higher --limit or none"
-            report.reasons.append(f"stopped at --limit, so more jobs may match; {advice}")
+            report.reasons.append("stopped at --limit, so more jobs may match; run the command again")
         _add_timers(report, timers, discard=discard)
         if report.changed:
             report.reasons.append(_RETAINED_DATA_NOTICE)
@@ -86,6 +84,13 @@ class Erasure(BulkOperation):
             erased = [row.into(ChangedJob) for row in await transaction.fetch("erase", {**jobs, **parameters})]
             await transaction.fetch("erase_attempts", {"ids": [job.id for job in erased]})
         return erased
+
+    async def _rule(self, **options: bool) -> EligibilityRule:
+        return partial(filter_erasable, discard=options.get("discard", False))
+
+    async def _drop_unaffected(self, ids: list[int]) -> list[int]:
+        erased = {row.id for row in await self._database.fetch("erased_among", {"ids": ids})} if ids else set()
+        return [job_id for job_id in ids if job_id not in erased]
 
     def _needs_full_scan(self, pinned: Selection) -> bool:
         return not pinned.ids

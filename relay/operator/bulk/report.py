@@ -7,6 +7,7 @@ from typing import Literal
 from relay.operator.bulk.summary import JobSummary
 from relay.text.counts import pluralize
 
+Verb = Literal["redrive", "discard", "cancel", "retry", "erase"]
 _PAST_PARTICIPLES = {
     "redrive": "redriven",
     "discard": "discarded",
@@ -32,7 +33,7 @@ class Report:
     also includes deleted jobs whose error responses are locked.
     """
 
-    verb: Literal["redrive", "discard", "cancel", "retry", "erase"]
+    verb: Verb
     dry_run: bool
     matched: int = 0
     changed: int = 0
@@ -45,6 +46,11 @@ class Report:
     past_expiry: int = 0
     timers: int = 0
     later_jobs: int = 0
+
+    @property
+    def allowed(self) -> int:
+        """The number of jobs that counted toward the selection's limit."""
+        return self.matched - self.refused
 
     @property
     def past_tense(self) -> str:

@@ -8,6 +8,7 @@ from typing import Unpack
 from relay.database.row import Row
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.operator.bulk.batches import BulkOperation, BulkOptions, ChangedJob, make_due
+from relay.operator.bulk.counting import EligibilityRule
 from relay.operator.bulk.report import Report
 from relay.operator.bulk.retry_rules import explain_wait, filter_retryable, report_locked_probe, waits_for_retry
 from relay.operator.bulk.summary import JobSummary
@@ -127,6 +128,9 @@ class Retries(BulkOperation):
             start = Position(destination=name, priority=priority, run_at=run_at)
             scans.append(IndexScan(backing_off, Order.CLAIM, "scan_retries", after=start))
         return scans
+
+    async def _rule(self, **_options: bool) -> EligibilityRule:
+        return filter_retryable
 
     def _is_eligible(self, _pinned: Selection, job: JobSummary, /) -> bool:
         return waits_for_retry(job)

@@ -24,7 +24,8 @@ from relay.web.admin.service import BULK_ACTIONS, MAX_AUDIT_ENTRIES, MAX_BULK_JO
 _DEAD = {"status": "dead"}
 _BULK_DESCRIPTION = (
     "Takes either `ids` or a `destination`. Of a destination, one request changes at most 1,000 jobs: repeat it while "
-    "`more` is true. `ep.*` is refused. To change the jobs of a tenant, list them and pass their ids."
+    "`more` is true. Rejected jobs do not count toward that limit. `ep.*` is refused. To change the jobs of a tenant, "
+    "list them and pass their ids."
 )
 
 
@@ -197,4 +198,4 @@ class Api(DatabaseHandlers):
         report = await self._service.run_bulk_action(
             verb, body.ids or body.destination, actor=caller.actor, dry_run=body.dry_run, why=caller.why, **options
         )
-        return {**asdict(report), "more": bool(body.destination) and report.matched >= MAX_BULK_JOBS}
+        return {**asdict(report), "more": bool(body.destination) and report.allowed >= MAX_BULK_JOBS}

@@ -1,5 +1,6 @@
 """Dashboard pages for bulk actions and for routing unrouted jobs. Each action first shows a dry run to confirm."""
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
@@ -14,7 +15,9 @@ from relay.operator.bulk.report import Report
 from relay.operator.bulk.summary import JobSummary
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import bulk_command
+from relay.web.admin.bulk_search import POSITION_PARAMETERS, BulkSearch, Matches
 from relay.web.admin.guard import Guard
+from relay.web.admin.links import dead_path, jobs_path
 from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS, get_filters, get_text, parse_int
 from relay.web.admin.service import BULK_ACTIONS, MAX_BULK_JOBS, BulkActionName, action_excludes_endpoints
 from relay.web.admin.templating import Pages, Templating, report_text
@@ -44,55 +47,71 @@ class ChangePages(Pages):
     async def preview(self, verb: BulkActionName, request: Request, session: Session) -> Response:
         """Shows a dry run of a bulk action on the selected or matching jobs, with a confirmation form."""
         query = request.query_params
-        filters, destination, without_endpoints = get_filters(query, JOB_FILTERS), None, False
-        continuation: dict[str, str] = {}
-        unsearched_notice = None
-        if query.get("all") == "1":
-            reject_unknown(query, _preview_parameters(verb))
-            if "id" in query:
-                raise HTTPException(400, "id and all cannot be combined")
-            ids, continuation, unsearched_notice = await self._service.matching_job_ids(
-                verb, filters, session.role, start=query
-            )
-            without_endpoints = self._service.has_endpoints and action_excludes_endpoints(verb, filters)
-        elif not (ids := parse_ids(query.getlist("id"))):
-            reject_unknown(query, _preview_parameters(verb))
-            destination = filters.get("destination")
-            if len(filters) > 1 or not destination or verb == "erase":
-                raise HTTPException(400, "no job is selected; go back and select at least one")
-            # The form submits these ids, so it cannot change jobs that start to match after the preview.
-            ids = await self._service.destination_job_ids(verb, destination)
+        filters, destination = get_filters(query, JOB_FILTERS), None
         options = {name: True for name in BULK_ACTIONS[verb].options if query.get(name) == "1"}
-        report = await self._service.run_bulk_action(verb, ids, actor=session.actor, dry_run=True, why=None, **options)
+        if query.get("all") == "1" and "id" in query:
+            raise HTTPException(400, "id and all cannot be combined")
+        if ids := parse_ids(query.getlist("id")):
+            found = Matches(ids, ids)
+        else:
+            reject_unknown(query, _preview_parameters(verb))
+            if query.get("all") != "1":
+                destination = filters.get("destination")
+                if len(filters) > 1 or not destination or verb == "erase":
+                    raise HTTPException(400, "no job is selected; go back and select at least one")
+            found = await BulkSearch(self._service, verb, filters, options).find(query)
+        # The form submits these ids, so it cannot change jobs that start to match after the preview. The second button,
+        # which also changes rejected jobs, has its own ids unless all jobs fit into one request.
+        wider_ids = found.first_candidates
+        ids = wider_ids if wider_ids == found.candidates else found.first_allowed
+        dry_run = partial(self._service.run_bulk_action, verb, actor=session.actor, dry_run=True, why=None, **options)
+        report = await dry_run(ids)
+        wider = report if wider_ids == ids else await dry_run(wider_ids)
+        is_search = "id" not in query
         return self._templating.page(
             session,
             "change.html",
             verb=verb,
             path=BULK_ACTIONS[verb].path,
             destination=destination,
-            filters=None if "id" in query else filters,
+            filters=filters if is_search else None,
             ids=ids,
+            wider_ids=None if wider_ids == ids else wider_ids,
+            wider=wider,
             job=await self._single_job(destination or ids),
-            command=None if "id" in query else bulk_command(_cli_command(verb), filters),
+            command=bulk_command(_cli_command(verb), filters) if is_search else None,
             options=options,
-            with_discard=await self._count_with_discard(ids, report),
-            more=bool(continuation) or report.matched >= MAX_BULK_JOBS,
-            next_query=urlencode({**query, **continuation}) if continuation else None,
-            without_endpoints=without_endpoints,
-            unsearched_notice=unsearched_notice,
+            with_discard=await self._count_with_discard(wider_ids, wider),
+            more=found.is_partial or ids != found.candidates,
+            # Skip ahead only past jobs that cannot be changed, so that the result can count the rest from there.
+            next_query=_query_at(query, found.next) if found.next and not found.allowed else None,
+            without_endpoints=is_search and self._service.has_endpoints and action_excludes_endpoints(verb, filters),
+            unsearched_notice=found.unsearched_notice,
             report=report,
             message=report_text(report),
         )
 
     async def change(self, verb: BulkActionName, request: Request, session: Session) -> Response:
-        """Runs the bulk action that was confirmed on the preview page, and shows the result."""
-        form = await self._guard.read_form(request, session)
-        target = form.get("destination") or parse_ids(form.get("ids", "").split(","))
+        """Runs the bulk action that was confirmed on the preview page, and shows the result and what remains."""
+        form, query = await self._guard.read_form(request, session), request.query_params
         options = {name: form.get(name) == "1" for name in BULK_ACTIONS[verb].options}
+        is_wider = "wider_ids" in form and (options.get("force") or options.get("discard"))
+        target = form.get("destination") or parse_ids(form.get("wider_ids" if is_wider else "ids", "").split(","))
         why = form.get("why") or None
         report = await self._service.run_bulk_action(verb, target, actor=session.actor, why=why, **options)
-        job = await self._single_job(target)
-        return self._templating.page(session, "done.html", job=job, report=report, message=report_text(report))
+        filters, rest = get_filters(query, JOB_FILTERS), None
+        if "id" not in query and (filters or query.get("all") == "1"):
+            rest = await BulkSearch(self._service, verb, filters, options).count_remaining(query)
+        return self._templating.page(
+            session,
+            "done.html",
+            job=await self._single_job(target),
+            report=report,
+            message=report_text(report),
+            rest=rest,
+            rest_list=rest and _list_path(verb, filters, rest),
+            rest_preview=rest and f"{BULK_ACTIONS[verb].path}?{_query_at(query, rest.resume_at)}",
+        )
 
     async def _count_with_discard(self, ids: list[int], report: Report) -> int:
         """Returns how many jobs an erasure changes if it also discards undelivered jobs, or 0 if that adds none."""
@@ -124,7 +143,10 @@ class ChangePages(Pages):
         topic, why = form.get("topic") or None, form.get("why") or None
         start, force = form.get("start", ""), form.get("force") == "1"
         routed, rest = await self._service.route_batch(topic, start=start, actor=session.actor, why=why, force=force)
+        # Every unrouted job can be cancelled, so this counts all of them.
+        unrouted = BulkSearch(self._service, "cancel", {"status": "unrouted", **({"topic": topic} if topic else {})})
         values: dict[str, Any] = {
+            "unrouted": await unrouted.count_remaining({}),
             "topic": topic,
             "why": why,
             "force": force,
@@ -135,6 +157,18 @@ class ChangePages(Pages):
         return self._templating.page(session, "route.html", routed=routed, **values)
 
 
+def _query_at(query: Mapping[str, str], position: Mapping[str, str]) -> str:
+    """Returns a preview's query string for a search that starts at `position`."""
+    kept = {name: value for name, value in query.items() if name not in POSITION_PARAMETERS}
+    return urlencode({**kept, **{name: value for name, value in position.items() if value}})
+
+
+def _list_path(verb: BulkActionName, filters: Mapping[str, str], rest: Matches) -> str:
+    if BULK_ACTIONS[verb].bulk_class is DeadLetters:
+        return dead_path(**filters)
+    return jobs_path(**{"status": rest.status if rest.allowed else None, **filters})
+
+
 def _cli_command(verb: BulkActionName) -> str:
     return f"{'dead' if BULK_ACTIONS[verb].bulk_class is DeadLetters else 'job'} {verb}"
 
@@ -142,7 +176,7 @@ def _cli_command(verb: BulkActionName) -> str:
 def _preview_parameters(verb: BulkActionName) -> tuple[str, ...]:
     """Returns the query parameters that the preview page of a bulk action accepts."""
     action = BULK_ACTIONS[verb]
-    list_parameters = (*DEAD_FILTERS, "after") if action.bulk_class is DeadLetters else (*JOB_FILTERS, "cursor")
+    list_parameters = (*DEAD_FILTERS, "after") if action.bulk_class is DeadLetters else (*JOB_FILTERS, "part", "cursor")
     return (*list_parameters, *action.options, "id", "all")
 
 

@@ -10,6 +10,7 @@ from starlette.routing import Route
 from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_actions import parse_ids
+from relay.web.admin.bulk_search import BulkSearch
 from relay.web.admin.guard import Guard
 from relay.web.admin.params import get_text
 from relay.web.admin.templating import Pages, Templating
@@ -33,7 +34,8 @@ class SendNowPages(Pages):
         reject_unknown(request.query_params, ("topic",))
         name, topic = request.path_params["name"], get_text(request.query_params, "topic")
         status = await self._status(name)
-        ids, more = await self._service.retrying_job_ids(name, topic)
+        found = await self._search(name, topic).find({})
+        ids, more = found.first_allowed, found.is_partial or found.first_allowed != found.allowed
         report = await self._service.run_bulk_action("retry", ids, actor=session.actor, dry_run=True)
         return self._templating.page(
             session, "send.html", destination=status, topic=topic, report=report, ids=ids, more=more
@@ -57,10 +59,14 @@ class SendNowPages(Pages):
         )
         await registry.end_waits(name, why=why, sends_retry=False)
         if more or report.refused:
+            rest = await self._search(name, topic).count_remaining({})
             return self._templating.page(
-                session, "send.html", destination=status, topic=topic, report=report, more=more
+                session, "send.html", destination=status, topic=topic, report=report, rest=rest
             )
         return self._guard.redirect(f"/destinations/{quote(name, safe='')}")
+
+    def _search(self, name: str, topic: str | None) -> BulkSearch:
+        return BulkSearch(self._service, "retry", {"destination": name, **({"topic": topic} if topic else {})})
 
     async def _status(self, name: str) -> DestinationStatus:
         for view in (await self._service.overview()).destinations:

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from starlette.exceptions import HTTPException
 
@@ -23,7 +23,7 @@ from relay.operator.bulk.batches import BulkOperation
 from relay.operator.bulk.cancellation import WaitingJobs
 from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterPage, DeadLetters, excludes_endpoints
 from relay.operator.bulk.erasure import Erasure
-from relay.operator.bulk.report import Report
+from relay.operator.bulk.report import Report, Verb
 from relay.operator.bulk.retries import Retries
 from relay.operator.bulk.route import Routed, route, subscription_digest
 from relay.operator.bulk.summary import JobSummary
@@ -52,15 +52,12 @@ from relay.operator.timers import timer_list_command
 from relay.operator.trials.ping import Pinged, PingRequest, ping, preview_ping, record_ping
 from relay.text.commands import scope_to_database
 from relay.web.admin.params import (
-    format_position,
-    get_cursor,
     parse_int,
     parse_job_query,
-    parse_position,
     parse_selection,
 )
 
-BulkActionName = Literal["redrive", "discard", "retry", "cancel", "erase"]
+BulkActionName = Verb
 
 
 class BulkAction(NamedTuple):
@@ -238,47 +235,24 @@ class AdminService:
         """Like `dead_groups`, but scans at most MAX_BATCHES from `after`. Also returns the next position."""
         return await dead_groups(self._database, selection, limit=limit, after=after, max_batches=MAX_BATCHES)
 
-    async def matching_job_ids(
-        self, verb: BulkActionName, filters: Mapping[str, str], role: Role | None, *, start: Mapping[str, str]
-    ) -> tuple[list[int], dict[str, str], str | None]:
-        """Returns up to MAX_BULK_JOBS matching job ids for a bulk action, and the query parameters for the next batch.
+    async def jobs(self, filters: Mapping[str, str], role: Role | None, **options: Any) -> JobPage:
+        """Returns one page of the jobs that match `filters` (see JOB_FILTERS). See `search_jobs` for the options."""
+        return await self.search_jobs(parse_job_query(filters), filters, role, **options)
 
-        The search is bounded, and continues from the `after` or `cursor` parameter in `start`. The returned parameters
-        are empty if the search is complete. Dead letters of endpoints are included only if the filters name a tenant or
-        an endpoint. The last value is the notice about payloads that could not be searched, if any. Raises RelayError
-        for `ep.*` without a tenant.
-        """
-        selection = parse_selection(filters)
-        selection.reject_all_endpoints()
-        if BULK_ACTIONS[verb].bulk_class is DeadLetters:
-            letters = await self.dead_letters(selection, after=parse_position(start), limit=MAX_BULK_JOBS)
-            after = format_position(letters.after)
-            return [job.id for job in letters.jobs], {"after": after} if after else {}, None
-        without_endpoints = action_excludes_endpoints(verb, filters)
-        page = await self.jobs(
-            filters,
-            role,
-            cursor=get_cursor(start),
-            limit=MAX_BULK_JOBS,
-            without_endpoints=without_endpoints,
-            max_batches=MAX_BATCHES,
-        )
-        return [job.id for job in page.jobs], {"cursor": page.cursor} if page.cursor else {}, page.unsearched_notice
-
-    async def jobs(
+    async def search_jobs(
         self,
+        query: JobQuery,
         filters: Mapping[str, str],
         role: Role | None,
         *,
         limit: int,
         cursor: Cursor | None = None,
-        without_endpoints: bool = False,
         max_batches: int = 1,
         to_end: bool = False,
         key_lookup: bool = False,
         progress: ProgressCallback = no_progress,
     ) -> JobPage:
-        """Returns one page of the jobs that match `filters` (see JOB_FILTERS).
+        """Returns one page of the jobs that match `query`, which was built from the user's `filters`.
 
         A search of finished jobs or payloads stops after `max_batches`. Any other search stops after MAX_BATCHES,
         unless `to_end` is true. If `key_lookup` is true, a search by idempotency key checks recent and unfinished jobs
@@ -288,8 +262,6 @@ class AdminService:
             raise HTTPException(403, "the viewer token does not show payloads")
         if "payload" in filters and "since" not in filters:
             raise HTTPException(400, "payload: give a time range with since")
-        query = parse_job_query(filters)
-        query = replace(query, selection=replace(query.selection, without_endpoints=without_endpoints))
         batches: int | None = max_batches
         if query.only_open_jobs and not query.payload:
             batches = None if to_end else MAX_BATCHES
@@ -309,19 +281,6 @@ class AdminService:
             raise HTTPException(400, "cursor: invalid pagination cursor") from error
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
-
-    async def retrying_job_ids(self, destination: str, topic: str | None) -> tuple[list[int], bool]:
-        """Returns the ids of up to MAX_BULK_JOBS jobs that wait for a retry, and whether there may be more."""
-        selection = parse_selection({"destination": destination, **({"topic": topic} if topic else {})})
-        ids, more = list[int](), False
-        # Search separately for retries that are not due yet and for extra retries that are due ahead of the backoff
-        # schedule ("early"). Each search has its own limit, so a large backlog of one kind cannot hide the other.
-        for due in ("retrying", "early"):
-            query = JobQuery(selection, "pending", due)
-            page = await list_jobs(self._database, query, limit=MAX_BULK_JOBS, max_batches=MAX_BATCHES)
-            ids += [job.id for job in page.jobs]
-            more |= page.cursor is not None
-        return ids[:MAX_BULK_JOBS], more or len(ids) > MAX_BULK_JOBS
 
     async def add_open_jobs(self, page: JobPage, filters: Mapping[str, str], *, to_end: bool = False) -> JobPage:
         """Adds older unfinished and dead jobs (`open_jobs`) to the first page of an entity's job history."""
@@ -378,10 +337,9 @@ class AdminService:
             details = strip_responses(details)
         return JobView(replace(details, why=scope_to_database(details.why, self.name)), summaries[0].behind)
 
-    async def destination_job_ids(self, verb: BulkActionName, destination: str) -> list[int]:
-        """Returns the ids of the first MAX_BULK_JOBS jobs of a destination that the bulk action would select."""
-        operation = BULK_ACTIONS[verb].bulk_class(self._database, actor="", max_ages_s=self._max_ages_s())
-        return await operation.select(Selection(destination=destination, limit=MAX_BULK_JOBS))
+    def bulk_operation(self, verb: BulkActionName, actor: str = "") -> BulkOperation:
+        """Returns the object that implements a bulk action. Its changes are audited under the name `actor`."""
+        return BULK_ACTIONS[verb].bulk_class(self._database, actor=actor, max_ages_s=self._max_ages_s())
 
     async def run_bulk_action(
         self,
@@ -403,7 +361,7 @@ class AdminService:
         )
         if verb == "erase" and not (selection.ids and (why or dry_run)):
             raise HTTPException(400, "an erasure needs ids and a reason")
-        operation = BULK_ACTIONS[verb].bulk_class(self._database, actor=actor, max_ages_s=self._max_ages_s())
+        operation = self.bulk_operation(verb, actor)
         report = await BULK_ACTIONS[verb].method(operation, selection, why=why, dry_run=dry_run, **options)
         return replace(report, reasons=[scope_to_database(reason, self.name) for reason in report.reasons])
 

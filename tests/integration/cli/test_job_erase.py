@@ -22,7 +22,7 @@ from tests.integration.cli.jobs import (
 from tests.integration.cli.running import Relay, run_with_prompt
 from tests.integration.growth.meter import Execution, metered, relations
 from tests.integration.paging import SmallPages
-from tests.support.queries import Connection, rows
+from tests.support.queries import Connection, column, rows
 
 ADA = {"entity_key": "ada@example.com", "payload": '"ada@example.com"'}
 WHY = ("--yes", "--by", "ben", "--why", "request 17")
@@ -316,10 +316,11 @@ async def test_erase_reports_that_it_stopped_at_the_limit(relay: Relay, insert: 
         assert ("stopped at --limit" in result.err, result.code) == (stopped, 5 if stopped else 0)
 
 
-async def test_erase_by_idempotency_key_asks_for_a_higher_limit_because_erased_jobs_still_match(
-    relay: Relay, insert: Insert
+async def test_repeated_erase_with_a_limit_gets_past_rejected_and_erased_jobs(
+    relay: Relay, insert: Insert, connection: Connection
 ) -> None:
-    for destination in ("billing", "search"):
-        await insert(destination, key="event-1", **DONE)
-    result = await relay("job", "erase", "--idempotency-key", "event-1", "--limit", "1", *WHY)
-    assert (result.code, "with a higher --limit" in result.err) == (5, True)
+    await insert("billing", key="event-1")
+    erasable = [await insert(destination, key="event-1", **DONE) for destination in ("billing", "search")]
+    for _ in erasable:
+        await relay("job", "erase", "--idempotency-key", "event-1", "--limit", "1", *WHY)
+    assert await column(connection, "SELECT job_id FROM outbox.operation WHERE verb = 'erase' ORDER BY id") == erasable

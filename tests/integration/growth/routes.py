@@ -20,11 +20,11 @@ from tests.support.web.dashboard import ALL_TOKENS
 BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
 #: These routes do not use the database.
-NOT_RUN = {"GET /login", "POST /login", "POST /logout", "GET /api/openapi.json"}
+NOT_RUN = {"GET /login", "POST /login", "POST /login/unsaved", "POST /logout", "GET /api/openapi.json"}
 #: Query parameters that need no case of their own. Every case follows the cursor in its response, and the other
 #: parameters are aliases of a filter or do not filter jobs.
 NEUTRAL = {
-    *("cursor", "after", "entity_key", "idempotency_key", "id", "all", "now", "rate", "search"),
+    *("cursor", "after", "part", "entity_key", "idempotency_key", "id", "all", "now", "rate", "search"),
     *("before", "grouped", "with_later"),
     *("force", "delivered", "reset_attempts", "discard"),
 }

@@ -6,6 +6,7 @@ LANES = [f"order-{n}" for n in range(100)]
 ARRIVALS = {"destinations": ["billing"] * 100, "entity_keys": LANES, "ids": [1] * 100, "after_positions": [1] * 100}
 CASES: dict[str, Parameters] = {
     "job_summaries": {"ids": [*range(1, 101)], "max_ages_s": "{}"},
+    "erased_among": {"ids": [*range(1, 101)]},
     "moved_among": {"ids": [*range(1, 101)]},
     "count_behind": {"ids": [*range(1, 101)], "cap": 1000},
     "job_at_position": {"positions": [*range(1, 101)]},
