@@ -7,7 +7,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from relay.config.endpoints.keyring import Keyring
 from relay.endpoints.destination import to_destination
@@ -41,6 +41,10 @@ class ScreenedJobs(NamedTuple):
 
     jobs: list[Job]
     rejected: list[Settlement]
+
+
+def _is_current(context: EndpointContext, version: int | None, now_epoch_s: float) -> bool:
+    return context.version == version and now_epoch_s < context.secret_expiry_epoch_s
 
 
 class EndpointCache:
@@ -127,11 +131,7 @@ class EndpointCache:
             if job.endpoint_version == FORBIDDEN_VERSION or (context is not None and context.tenant != job.tenant):
                 discard = Discard(job.id, job.destination, job.entity_key, "forbidden")
                 screened.rejected.append(Settlement(job, "discarded", counts_as_attempt=False, discard=discard))
-            elif (
-                context is None
-                or context.version != job.endpoint_version
-                or context.secret_expiry_epoch_s <= now_epoch_s
-            ):
+            elif context is None or not _is_current(context, job.endpoint_version, now_epoch_s):
                 outdated.add(job.destination)
                 screened.rejected.append(Settlement(job, "pending", counts_as_attempt=False, keeps_run_at=True))
             else:
@@ -139,6 +139,15 @@ class EndpointCache:
                 screened.jobs.append(job)
         self.drop(list(outdated))
         return screened
+
+    def confirm(self, destination: Destination, version: int | None) -> bool:
+        """Whether a copy of an endpoint is current, given its row's `version`. Evicts the copy if it is outdated."""
+        context = cast("EndpointContext", destination.endpoint_context)
+        if _is_current(context, version, self._epoch_s()):
+            return True
+        if self._endpoint_context(destination.name) == context:
+            self.drop([destination.name])
+        return False
 
     def end_probing(self, name: str) -> None:
         """Marks a failing endpoint as healthy, so that its requests count toward `max_attempts` again."""

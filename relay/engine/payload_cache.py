@@ -22,7 +22,7 @@ SMALL_PAYLOAD_BYTES = 4_096
 # A payload may be evicted once it has been unused for this long. Each eviction doubles the time, up to the maximum,
 # because only a receiver that is still reading causes a reload.
 _STALL_S, _MAX_STALL_S = 0.1, 0.8
-# A job waits only briefly for a hold, because a claimed job no longer obeys a pause, a cancellation or a rate limit.
+# A job waits only briefly for a hold, because a claimed job no longer obeys a cancellation or a rate limit.
 _MAX_HOLD_WAIT_S = 1.0
 
 

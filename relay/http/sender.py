@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import math
 import ssl
 import weakref
 from collections.abc import Awaitable, Iterable
@@ -24,6 +23,7 @@ from relay.http.httpx_transport import ClientTransport
 from relay.http.resources.body import Body
 from relay.http.resources.cpu_wait import CpuWait
 from relay.http.resources.exhaustion import raise_if_exhausted, require_descriptor
+from relay.http.resources.send_guard import SendGuard
 from relay.http.tls.handshakes import HandshakeScheduler
 from relay.http.tls_context import describe_tls_error, tls_context
 from relay.http.transport import Transport, request_preamble
@@ -56,15 +56,13 @@ class PreparedDestination:
         return f"{form.method} {append_path(target, form.path)} {rest}"
 
     def post(
-        self, preamble: str, headers: Headers, body: Body, until_s: float, wait: CpuWait, expires_s: float
+        self, preamble: str, headers: Headers, body: Body, until_s: float, wait: CpuWait, guard: SendGuard | None
     ) -> Awaitable[RequestResult]:
         """Serializes and sends a request. `preamble` is `head` or the result of `head_for`."""
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers])
         head = f"{preamble}{lines}Content-Length: {len(body)}\r\n\r\n".encode("ascii")
         timeout_s = self.destination.connect_timeout_s
-        return self.transport.post(
-            head, body, connect_timeout_s=timeout_s, until_s=until_s, wait=wait, expires_s=expires_s
-        )
+        return self.transport.post(head, body, connect_timeout_s=timeout_s, until_s=until_s, wait=wait, guard=guard)
 
     def post_with_auth(
         self,
@@ -74,7 +72,7 @@ class PreparedDestination:
         body: Body,
         until_s: float,
         wait: CpuWait,
-        expires_s: float,
+        guard: SendGuard | None,
     ) -> Awaitable[RequestResult]:
         """Like `post`, but passes the request through `authenticator`, which adds the credentials."""
         method, request_target, rest = preamble.split(" ", 2)
@@ -82,7 +80,7 @@ class PreparedDestination:
         prefix = "" if request_target.startswith("/") else self.origin
 
         def post(target: str, all_headers: Headers) -> Awaitable[RequestResult]:
-            return self.post(f"{method} {prefix}{target} {rest}", all_headers, body, until_s, wait, expires_s)
+            return self.post(f"{method} {prefix}{target} {rest}", all_headers, body, until_s, wait, guard)
 
         request = Request(method, self.origin, request_target.removeprefix(prefix), headers, body)
         return authenticator.send(request, post, until_s, wait)
@@ -190,7 +188,7 @@ class Sender:
         destination: Destination,
         headers: list[tuple[str, str]],
         body: Body,
-        expires_s: float = math.inf,
+        guard: SendGuard | None = None,
         wait: CpuWait | None = None,
         template: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
@@ -203,9 +201,9 @@ class Sender:
         response. The deadline is `destination.deadline_s` seconds and covers everything from DNS to the last byte read.
         It excludes time spent waiting for local CPU time, which `wait` measures and limits.
 
-        Raises ShortageError if this process runs out of a resource, ExpiredError if the request could not be written
-        before `expires_s` (monotonic), and UnsentError if the replica shuts down first. Cancellation closes the
-        connection. Any other exception is a bug in the relay.
+        Raises ShortageError if this process runs out of a resource, and UnsentError if `guard` forbids writing the
+        request or the replica shuts down first. Cancellation closes the connection. Any other exception is a bug in the
+        relay.
         """
         until_s = asyncio.get_running_loop().time() + destination.deadline_s
         try:
@@ -221,10 +219,8 @@ class Sender:
         wait = wait or CpuWait(destination)
         try:
             if prepared.authenticator is None:
-                return await prepared.post(preamble, headers, body, until_s, wait, expires_s)
-            return await prepared.post_with_auth(
-                prepared.authenticator, preamble, headers, body, until_s, wait, expires_s
-            )
+                return await prepared.post(preamble, headers, body, until_s, wait, guard)
+            return await prepared.post_with_auth(prepared.authenticator, preamble, headers, body, until_s, wait, guard)
         except TimeoutError as phase:
             return RequestError(ErrorClass.DEADLINE, format_timeout(destination.deadline_s, str(phase)))
         except ShortageError as exhaustion:

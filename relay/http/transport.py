@@ -1,20 +1,20 @@
 """Sends requests to one host over keep-alive connections."""
 
 import asyncio
-import math
 import random
 import time
 from collections import OrderedDict
 
 import httpx
 
-from relay.errors import ExpiredError, ShortageError
+from relay.errors import ShortageError
 from relay.http.connections.connection import Connection
 from relay.http.connections.dial import Dialer
 from relay.http.connections.pool import Pool
 from relay.http.connections.tunnel import proxy_auth_header
 from relay.http.resources.body import Body
 from relay.http.resources.cpu_wait import CpuWait
+from relay.http.resources.send_guard import SendGuard
 from relay.http.tls.handshakes import HandshakeScheduler
 from relay.model.delivery import ErrorClass, RequestError, RequestResult, Response
 from relay.model.error_codes import format_timeout
@@ -56,25 +56,24 @@ class Transport:
         connect_timeout_s: float,
         until_s: float,
         wait: CpuWait,
-        expires_s: float = math.inf,
+        guard: SendGuard | None = None,
     ) -> RequestResult:
         """Sends one request, and returns the response or a `RequestError`. Cancellation closes the connection.
 
         Raises TimeoutError, with the request's phase as its message, when the event loop's clock reaches `until_s` plus
-        `wait.spent_s`. Raises ExpiredError instead of writing the request once `time.monotonic()` has reached
-        `expires_s`. Raises ShortageError if this process runs out of a resource, and UnsentError if the request is
-        still queued for a TLS handshake at shutdown.
+        `wait.spent_s`. Raises ShortageError if this process runs out of a resource. Raises UnsentError if `guard`
+        forbids writing the request, or if the request is still queued for a TLS handshake at shutdown.
         """
         # Yield, so that all ready tasks build their requests before any of them writes. Alternating between Python and
         # the kernel for each request takes 10% more CPU time.
         await asyncio.sleep(0)
-        if time.monotonic() >= expires_s:
-            raise ExpiredError
+        if guard is not None and time.monotonic() >= guard.valid_until_s:
+            await guard.confirm(wait)
         idle = self._take_idle()
         self._pool.busy += 1
         try:
             if idle is None and self._dialer.secure:
-                idle = await self._wait_for_idle_or_admission(wait, expires_s)
+                idle = await self._wait_for_idle_or_admission(wait, guard)
             if idle is not None:
                 result = await idle.post(head, body, until_s + wait.spent_s)
                 if idle.response_started or isinstance(result, Response):
@@ -86,7 +85,7 @@ class Transport:
                     await self._handshakes.wait_for_admission(self._loop.create_future(), wait)
             while True:
                 sessions = self._dialer.resumable_sessions
-                result = await self._post_on_new_connection(head, body, connect_timeout_s, until_s, wait, expires_s)
+                result = await self._post_on_new_connection(head, body, connect_timeout_s, until_s, wait, guard)
                 # If there are now fewer resumable TLS sessions, resumption may have caused the error and has been
                 # suspended. Retry with a full handshake, so that the error does not cost the job an attempt.
                 if isinstance(result, Response) or self._dialer.resumable_sessions >= sessions:
@@ -95,14 +94,14 @@ class Transport:
             self._pool.busy -= 1
 
     async def _post_on_new_connection(
-        self, head: bytes, body: Body, connect_timeout_s: float, until_s: float, wait: CpuWait, expires_s: float
+        self, head: bytes, body: Body, connect_timeout_s: float, until_s: float, wait: CpuWait, guard: SendGuard | None
     ) -> RequestResult:
         before_s = wait.spent_s
         connection = await self._connect(connect_timeout_s, until_s + before_s, wait)
         if isinstance(connection, RequestError):
             result: RequestResult = connection
         else:
-            self._require_in_time(connection, wait, expires_s)
+            await self._require_sendable(connection, wait, guard)
             result = self._release(connection, await connection.post(head, body, until_s + wait.spent_s))
         if (
             isinstance(result, RequestError)
@@ -112,7 +111,7 @@ class Transport:
             raise ShortageError("CPU time")
         return result
 
-    async def _wait_for_idle_or_admission(self, wait: CpuWait, expires_s: float) -> Connection | None:
+    async def _wait_for_idle_or_admission(self, wait: CpuWait, guard: SendGuard | None) -> Connection | None:
         """Waits in the TLS handshake queue. Returns a connection that became idle, or None once allowed to connect."""
         while True:
             waiter: asyncio.Future[Connection | None] = self._loop.create_future()
@@ -128,16 +127,16 @@ class Transport:
             if idle is None:
                 return None
             if not idle.closed:
-                self._require_in_time(idle, wait, expires_s)
+                await self._require_sendable(idle, wait, guard)
                 return idle
 
-    def _require_in_time(self, connection: Connection, wait: CpuWait, expires_s: float) -> None:
-        """Closes the connection and raises if the job has expired or has waited too long for local CPU time."""
+    async def _require_sendable(self, connection: Connection, wait: CpuWait, guard: SendGuard | None) -> None:
+        """Closes the connection and raises if `guard` forbids the request, or it has waited too long for CPU time."""
         try:
-            if time.monotonic() >= expires_s:
-                raise ExpiredError
             wait.raise_if_exceeded()
-        except ExpiredError, ShortageError:
+            if guard is not None:
+                await guard.confirm(wait)
+        except BaseException:
             connection.close()
             raise
 

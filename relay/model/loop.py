@@ -13,6 +13,7 @@ class LoopName(enum.StrEnum):
     FLAG = enum.auto()
     HEARTBEAT = enum.auto()
     LOAD = enum.auto()
+    RECHECK = enum.auto()
     SETTLE = enum.auto()
     RENEW = enum.auto()
     SUPERSEDE = enum.auto()

@@ -50,8 +50,8 @@ from relay.timers.firing import TimerLoop
 
 # A stopping replica removes itself from the list of live replicas once these loops have ended.
 _CLAIM_LOOPS = (LoopName.CLAIM, LoopName.ENDPOINT_CLAIM, LoopName.HEARTBEAT, LoopName.FLAG)
-# These loops keep running during shutdown, to load the payloads, renew the leases and write the outcomes of attempts.
-_DRAIN_LOOPS = (LoopName.LOAD, LoopName.SETTLE, LoopName.RENEW)
+# These loops keep running during shutdown, because attempts in progress need them.
+_DRAIN_LOOPS = (LoopName.LOAD, LoopName.RECHECK, LoopName.SETTLE, LoopName.RENEW)
 # These loops read the configuration on each step but may sleep for a long time, so a reload wakes them.
 _WOKEN_BY_RELOAD = (
     LoopName.HEARTBEAT,
@@ -67,7 +67,7 @@ _WOKEN_BY_RELOAD = (
 _DELIVERY_LOOPS = (LoopName.CLAIM, LoopName.LOAD, LoopName.SETTLE, LoopName.ENDPOINT_CLAIM, LoopName.ENDPOINT_POLL)
 # Deliveries are delayed while any of these loops fails. A failure is reported only after `_REPORT_FAILURE_AFTER_S`,
 # which outlasts a transient conflict or a dropped connection.
-_NEEDED = (*_DELIVERY_LOOPS, LoopName.POLL, LoopName.RENEW, LoopName.RECLAIM)
+_NEEDED = (*_DELIVERY_LOOPS, LoopName.POLL, LoopName.RECHECK, LoopName.RENEW, LoopName.RECLAIM)
 _REPORT_FAILURE_AFTER_S = 5.0
 # A maintenance loop has nothing more to do for now if the pause before its next step is at least this fraction of
 # `retention.sweep_s`, or at least `_DONE_WAIT_S`.

@@ -1,17 +1,16 @@
 """The body of a request whose payload is in the cache, and can be evicted while the request is in flight."""
 
 import asyncio
-import time
 import zlib
 from dataclasses import replace
 
 from relay.cooperative import run_cooperatively
 from relay.engine.deliver.payload_loader import PayloadLoader
-from relay.errors import ExpiredError, UnsentError
+from relay.errors import UnsentError
 from relay.http.resources.cpu_wait import CpuWait
+from relay.http.resources.send_guard import SendGuard
 from relay.model.delivery import CachedPayload, Job
 from relay.model.destination import Destination, RequestTemplate
-from relay.rules.matching.discard import expires_s
 from relay.rules.requests.body import render_body
 
 
@@ -30,6 +29,7 @@ class CachedBody:
         template: RequestTemplate,
         loader: PayloadLoader,
         wait: CpuWait,
+        guard: SendGuard,
     ) -> None:
         self.until_s = asyncio.get_running_loop().time() + destination.deadline_s + wait.remaining_s
         self._job = job
@@ -39,6 +39,7 @@ class CachedBody:
         self._template = template
         self._loader = loader
         self._wait = wait
+        self._guard = guard
         loader.cache.add_body(payload, data)
 
     def __len__(self) -> int:
@@ -69,8 +70,7 @@ class CachedBody:
         # The request is already signed and may be half written, so a manual UPDATE of the row must not change it.
         if len(data) != self._length or (checksum is not None and zlib.crc32(data) != checksum):
             raise UnsentError("the payload has changed")
-        if time.monotonic() >= expires_s(job, self._destination):
-            raise ExpiredError
+        await self._guard.confirm(self._wait)
         return data
 
     def on_written(self) -> None:

@@ -37,8 +37,8 @@ class PayloadLoader:
     async def load(self, job: Job, payload: CachedPayload, owner: str) -> bytes:
         """Loads, pins and returns a payload that is not in the cache.
 
-        Raises UnsentError if the job's lease was lost or its destination is paused. `owner` is the destination or
-        tenant. The caller must limit the wait, because failed loads are repeated.
+        Raises UnsentError if the job's lease was lost. `owner` is the destination or tenant. The caller must limit the
+        wait, because failed loads are repeated.
         """
         load = _Load(job, payload, asyncio.get_running_loop().create_future())
         self._waiting.add(owner, load, job.due_s)

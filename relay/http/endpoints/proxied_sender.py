@@ -1,6 +1,5 @@
 """Sends to customer endpoints through the egress proxy, and distinguishes proxy outages from endpoint failures."""
 
-import math
 import time
 from collections.abc import Callable
 from types import TracebackType
@@ -15,6 +14,7 @@ from relay.http.endpoints.proxy_dial import ProxyContext, ProxyDialer
 from relay.http.endpoints.sender import EndpointSender
 from relay.http.resources.body import Body
 from relay.http.resources.cpu_wait import CpuWait
+from relay.http.resources.send_guard import SendGuard
 from relay.http.tls_context import describe_tls_error
 from relay.model.delivery import ErrorClass, RequestError, RequestResult
 from relay.model.destination import Destination, RequestTemplate
@@ -66,7 +66,7 @@ class ProxiedSender(EndpointSender):
         destination: Destination,
         headers: list[tuple[str, str]],
         body: Body,
-        expires_s: float = math.inf,
+        guard: SendGuard | None = None,
         wait: CpuWait | None = None,
         template: RequestTemplate = DEFAULT_TEMPLATE,
     ) -> RequestResult:
@@ -77,7 +77,7 @@ class ProxiedSender(EndpointSender):
         """
         began_s, wait = time.monotonic(), wait or CpuWait(destination)
         try:
-            result = await super().send(destination, headers, body, expires_s, wait, template)
+            result = await super().send(destination, headers, body, guard, wait, template)
         except ProxyDownError as error:
             self.monitor.record_unreachable(error.why)
             raise

@@ -7,11 +7,13 @@ import random
 import socket
 import sys
 import time
+from types import SimpleNamespace
 
 import pytest
 
 from relay.engine.claim.store import ClaimStore
 from relay.engine.deliver.payload_loader import PayloadLoader
+from relay.engine.deliver.recheck import Rechecker
 from relay.engine.dispatch.queue import DestinationQueue
 from relay.engine.fleet.state import build_state
 from relay.engine.lease_owner import LeaseOwner
@@ -48,6 +50,9 @@ class Stage:
         self.store = ClaimStore(LeaseOwner(database, "first", 60.0, payloads=self.cache))
         self.loader = PayloadLoader(database, self.cache, wake=self.wake)
         self.loop = Loop("load", self.loader.step, random.Random(1))
+        group = SimpleNamespace(confirm_settings=lambda *_: True, finds_old_jobs=lambda: True)
+        self.rechecker = Rechecker(database, group_for=lambda _name: group, wake=lambda: self.recheck_loop.wake())  # noqa: PLW0108
+        self.recheck_loop = Loop("recheck", self.rechecker.step, random.Random(1))
         self.sender, self.port = sender, 0
         self.writers = []
 
@@ -66,7 +71,9 @@ class Stage:
 
     def deliver(self, job, remaining_s=lambda _job: 600.0, deadline_s=60, **settings):
         destination = Destination(job.destination, f"http://127.0.0.1:{self.port}/", deadline_s=deadline_s, **settings)
-        deliverer = new_deliverer(self.sender.send, loader=self.loader, remaining_s=remaining_s)
+        deliverer = new_deliverer(
+            self.sender.send, loader=self.loader, rechecker=self.rechecker, remaining_s=remaining_s
+        )
         return asyncio.create_task(deliverer.deliver(job, destination))
 
     async def evict(self, job):
@@ -86,13 +93,14 @@ async def stage(store, jobs):
     async with Sender() as sender, asyncio.timeout(60):
         made = Stage(store.database, jobs, sender)
         made.port = listener.getsockname()[1]
-        loading = asyncio.create_task(made.loop.run())
+        loops = asyncio.gather(made.loop.run(), made.recheck_loop.run())
         with contextlib.closing(await asyncio.start_server(made.serve, sock=listener)):
             yield made
         for writer in made.writers:
             writer.transport.abort()
         made.loop.stop()
-        await loading
+        made.recheck_loop.stop()
+        await loops
     assert made.cache.in_use == 0
 
 
@@ -314,19 +322,21 @@ async def test_httpx_job_is_released_if_its_destination_keeps_too_much_memory(st
     await hung
 
 
-async def test_job_is_released_if_its_destination_is_paused_while_it_waits_for_memory(stage, connection):
+async def test_evicted_body_is_not_sent_if_its_destination_was_paused_meanwhile(stage, connection, skip_time):
     job = await stage.claim()
-    assert stage.cache.try_reserve(3 * MIB)
-    attempt = stage.deliver(job, deadline_s=1)
-    await eventually(lambda: job.payload.has_waited, "the load")
+    job.checked_until_s = time.monotonic() + 5
+    attempt = stage.deliver(job)
+    head, reader, _ = await stage.requests.get()
+    await stage.evict(job)
     await connection.execute(
         "INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('a', now(), 'maintenance')"
         " ON CONFLICT (name) DO UPDATE SET paused_at = now(), paused_why = 'maintenance'"
     )
-    stage.cache.release(3 * MIB)
+    skip_time(5)
 
+    with pytest.raises((asyncio.IncompleteReadError, ConnectionResetError)):
+        await read_body(head, reader)
     assert await outcome(attempt) == ("pending", False)
-    assert stage.requests.empty()
 
 
 async def test_job_that_is_filtered_out_after_loading_uses_no_rate_token(stage):

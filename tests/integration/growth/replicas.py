@@ -26,6 +26,7 @@ LOOPS_NOT_AWAITED = {
     "flag": "It reads jobs only while producers are busy; rare_statements.py has that statement.",
     "unpark": "It needs replicas with different topics; rare_statements.py has its statement.",
     "load": "It needs payloads that do not fit in memory; rare_statements.py has its statement.",
+    "recheck": "It needs a job that waits for a second, and its statement reads no job table.",
     "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }
 #: Long-running commands, which are started as separate processes in the replica cases.

@@ -19,6 +19,7 @@ CASES = {
     "endpoint_changed": {**KEYS, "limit": 10},
     "endpoint_load": {**KEYS, "names": [BROKEN, HEALTHY], "probes": 10, "lease_s": 60.0},
     "endpoint_outcomes": OUTCOME,
+    "recheck": {"destinations": [HEALTHY, "plain"], "tenants": ["acme", None], "topics": ["order.paid", None]},
     "has_other_success": {"name": HEALTHY},
     "endpoint_chore_done": {"name": BROKEN, "added": []},
     "endpoint_waiting": {"name": BROKEN, "limit": 10},

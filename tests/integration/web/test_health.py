@@ -43,6 +43,7 @@ LOOPS = (
     "flag",
     "heartbeat",
     "load",
+    "recheck",
     "settle",
     "renew",
     "supersede",

@@ -3,11 +3,15 @@
 import math
 import random
 import time
+from dataclasses import replace
 from types import SimpleNamespace
 
 from relay.engine.deliver.attempt import Deliverer
+from relay.engine.deliver.recheck import AttemptGuard
 from relay.engine.vacuum.watermarks import list_unfinished_since
 from relay.model.delivery import NO_RECENT_RESULTS
+from relay.model.destination import Destination
+from tests.support.engine.stage import job
 
 
 class StandaloneHost:
@@ -52,8 +56,20 @@ class SweepRecorder:
         self.reclaimed += [job.id for job in jobs]
 
 
+def expiring(expires_s):
+    """Returns the guard of a request whose job expires at this monotonic time."""
+    return AttemptGuard(replace(job(1), expires_s=expires_s), Destination("shop", "http://127.0.0.1/"), None)
+
+
 def new_deliverer(
-    send, traces=None, *, remaining_s=lambda _job: math.inf, counters=None, recent=NO_RECENT_RESULTS, loader=None
+    send,
+    traces=None,
+    *,
+    remaining_s=lambda _job: math.inf,
+    counters=None,
+    recent=NO_RECENT_RESULTS,
+    loader=None,
+    rechecker=None,
 ):
     """Returns a `Deliverer` that uses the system clock and schedules no early tries. By default, leases never end."""
     return Deliverer(
@@ -67,5 +83,6 @@ def new_deliverer(
             recent_results=lambda _job: recent, schedule_early_try=lambda settlement, _: settlement
         ),
         loader=loader,
+        rechecker=rechecker,
         counters=counters,
     )

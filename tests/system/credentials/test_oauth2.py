@@ -16,6 +16,7 @@ from relay.errors import ExpiredError, UnsentError
 from relay.model.delivery import ErrorClass, RequestError
 from relay.model.destination import Tls
 from relay.rules.access import token_renewal
+from tests.support.engine.standalone import expiring
 from tests.support.oauth_provider import ID, SECRET
 from tests.support.receiver import Arrival, Connection, raw_receiver, status
 from tests.support.waiting import eventually
@@ -261,7 +262,7 @@ async def test_job_that_expires_during_the_token_fetch_is_not_sent(oauth: OAuthS
 
     oauth.identity.responder = late
     with pytest.raises(ExpiredError):
-        await oauth.sender.send(oauth.destination(), HEADERS, b"{}", expires_s)
+        await oauth.sender.send(oauth.destination(), HEADERS, b"{}", expiring(expires_s))
     assert (len(oauth.identity.arrivals), oauth.receiver.arrivals) == (1, [])
 
 

@@ -21,7 +21,7 @@ from relay.model.delivery import AttemptResult, ErrorClass, RequestError, Reques
 from relay.model.destination import Destination, EndpointContext, OAuth2, Tls
 from tests.support import clock
 from tests.support.certificate_authority import CertificateAuthority
-from tests.support.engine.standalone import new_deliverer
+from tests.support.engine.standalone import expiring, new_deliverer
 from tests.support.handshakes import respond_and_close
 from tests.support.receiver import HEADERS, Connection, Handler, keep_responding, raw_receiver
 from tests.support.samples import traced_job
@@ -294,7 +294,7 @@ async def test_job_that_expires_during_the_handshake_is_not_sent(sender: Sender,
     expires_s = time.monotonic() + 0.1
     occupy(sender, "shop", 0.2)
     with pytest.raises(ExpiredError):
-        await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", expires_s)
+        await sender.send(site.destination(), [*HEADERS, ("Authorization", "")], b"{}", expiring(expires_s))
     assert (sender.pool.busy, len(sender.pool.idle)) == (0, 0)
 
 
