@@ -145,6 +145,10 @@ async def test_dead_show_command_prints_the_dead_letter_and_the_number_of_blocke
     assert (shown["behind"], shown["content"]["text"], len(shown["job"]["failures"])) == (1, "{}", 1)
 
 
+async def test_job_id_may_have_a_leading_number_sign(relay: Relay, dead_letters: dict[str, int]) -> None:
+    assert (await relay("dead", "show", f"#{dead_letters['blocking']}")).code == 0
+
+
 async def test_dead_show_command_rejects_a_job_that_is_not_dead(relay: Relay, insert: Insert) -> None:
     job = await insert()
     result = await relay("dead", "show", str(job))

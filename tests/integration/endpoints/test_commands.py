@@ -22,11 +22,12 @@ async def test_credentials_are_read_from_env_references_and_printed_only_on_requ
         assert "hunter2" not in await run_text(installation, f"endpoint {line}")
 
 
-async def test_endpoint_show_command_escapes_terminal_control_characters_in_the_description(
+async def test_endpoint_show_and_list_commands_escape_terminal_control_characters_in_the_description(
     installation: Installation, acme: TenantScope
 ) -> None:
     name = await create_endpoint(acme, description="\x1b[2J")
-    assert "\\x1b[2J" in await run_text(installation, f"endpoint show {name}")
+    for line in (f"endpoint show {name}", "endpoint list"):
+        assert "\\x1b[2J" in await run_text(installation, line)
 
 
 async def test_endpoint_command_errors_have_a_readable_message_and_the_right_exit_code(

@@ -96,6 +96,11 @@ async def test_stopped_resend_cannot_be_continued(customer, path, connection, is
     assert "Continue the resend" not in await customer.read(path.removesuffix("/delivered"))
 
 
+async def test_empty_preview_of_a_paused_endpoint_offers_to_resume(customer, path):
+    page = await customer.submit(path.replace("resend/delivered", "pause"), {"resend": "since=2h&until=1h"})
+    assert re.search("No delivered events match.*Resume", text(page))
+
+
 async def test_dismissing_an_unfinished_resend_keeps_its_queued_events(customer, path, connection):
     await connection.execute(USE_QUOTA, [POLICY.resends_per_hour - 2])
     await preview_and_resend(customer, path)

@@ -101,10 +101,10 @@ async def test_going_back_to_a_confirmed_preview_does_not_repeat_the_resend(cach
     name = await create_endpoint(acme)
     await job(connection, "acme", DONE)
     async with opened(caching, acme, f"/endpoints/{name}/resend/delivered?since=6h") as page:
-        await press(page, "Resend 1 event", "1 event will be sent again")
+        await press(page, "Resend 1 event without pausing", "1 event will be sent again")
         await connection.execute("UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()")
         await page.go_back(wait_until="commit")
-        await press(page, "Resend 1 event", "a resend was already started")
+        await press(page, "Resend 1 event without pausing", "a resend was already started")
     assert await rows(connection, "SELECT status FROM outbox.job") == [("done",)]
 
 
@@ -113,11 +113,11 @@ async def test_range_edited_after_going_back_is_the_one_that_is_resent(caching, 
     await job(connection, "acme", DONE)
     async with opened(caching, acme, f"/endpoints/{name}/resend/delivered") as page:
         await page.get_by_role("button", name="Preview resend").click()
-        await expect(page.get_by_role("button", name="Resend 1 event")).to_be_visible()
+        await expect(page.get_by_role("button", name="Resend 1 event without pausing")).to_be_visible()
         await page.go_back(wait_until="commit")
         await page.get_by_label("From").fill("2020-01-01T08:00")
         await page.get_by_role("button", name="Preview resend").click()
-        await press(page, "Resend 1 event", "2020-01-01 08:00:00")
+        await press(page, "Resend 1 event without pausing", "2020-01-01 08:00:00")
 
 
 async def test_form_submitted_after_session_expiry_saves_nothing_and_shows_the_input(caching, acme, connection):
