@@ -205,10 +205,15 @@ def _state_note(status: DestinationStatus, state: str) -> str:
     if status.last_error and state in {"failing", "degraded"}:
         return f"last error: {status.last_error.detail}"
     if status.unlisted_topics:
-        return f"jobs are waiting for a replica that lists {format_topics(status.unlisted_topics)}"
+        return describe_unlisted(status.unlisted_topics)
     if state == "web pages":
         return "the receiver returns web pages, so jobs may be marked done without being processed"
     return f"asleep: a due job {WAITS_FOR_VISIT}" if status.due and status.condition and status.condition.asleep else ""
+
+
+def describe_unlisted(topics: Sequence[str]) -> str:
+    """Explains why the jobs with these topics are parked."""
+    return f"jobs are waiting for a replica that lists {format_topics(topics)}"
 
 
 def _late_s(status: DestinationStatus) -> float | None:

@@ -12,7 +12,7 @@ from relay.multidb.directory import Directory
 from relay.multidb.fan_out import Done, Outcome
 from relay.multidb.sleep_view import Resting, SleepView
 from relay.operator.status.snapshot import DestinationStatus
-from relay.operator.status.table import CappedNumber
+from relay.operator.status.table import CappedNumber, describe_unlisted
 from relay.text.commands import scope_to_database
 from relay.web.admin.findings import finding_path
 from relay.web.admin.multidb.endpoints import EndpointBacklog, summarize_endpoint_gauges, summarize_endpoints
@@ -164,7 +164,12 @@ def summarize(name: str, overview: Overview) -> DatabaseSummary:
     backlog = _sum_backlogs([destination.backlog for destination in destinations])
     summary = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
     endpoints = overview.endpoints and summarize_endpoints(overview.endpoints)
-    return _add_findings(replace(summary, endpoints=endpoints), overview.findings)
+    summary = _add_findings(replace(summary, endpoints=endpoints), overview.findings)
+    unlisted = {topic for view in overview.destinations for topic in view.status.unlisted_topics}
+    unlisted.update(overview.endpoints.unlisted_topics if overview.endpoints else ())
+    if unlisted and summary.state == "ok":  # the finding follows only after a grace period for rollouts
+        return replace(summary, state="attention", remarks=[Remark(None, describe_unlisted(sorted(unlisted)))])
+    return summary
 
 
 def summarize_sleeping(name: str, asleep: Resting, sleep_view: SleepView, *, overdue_s: float) -> DatabaseSummary:

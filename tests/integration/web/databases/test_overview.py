@@ -142,6 +142,21 @@ async def test_database_list_and_pause_in_all_databases_require_authorization(
         assert [each.status_code for each in summaries] == [403, 403, 403]
 
 
+@pytest.mark.usefixtures("_replica_heartbeats")
+async def test_database_with_parked_jobs_needs_attention(database: str, connection: Connection) -> None:
+    await make_healthy(database)
+    await connection.execute("""
+        INSERT INTO outbox.job (destination, topic, payload, run_at) VALUES ('billing', 't', '{}', now() + '1 h');
+        INSERT INTO outbox.unlisted_topic VALUES ('billing', 't');
+        INSERT INTO outbox.parked_job SELECT 'billing', 't', max(id), 0 FROM outbox.job""")
+    async with multidb_site({"north": database}) as site, site.browser() as viewer:
+        await log_in(viewer, TOKENS["viewer"])
+        page, detail = await viewer.get("/admin/"), await viewer.get("/admin/databases/north/destinations/billing")
+    assert "Needs attention" in page.text
+    assert "Jobs are waiting for a replica that lists the topic t." in page.text
+    assert "stuck until a replica lists the topic" in detail.text.lower()
+
+
 async def test_pause_in_all_databases_applies_where_possible_and_reports_failures(seeded_dsns: dict[str, str]) -> None:
     gone = make_conninfo(seeded_dsns["north"], dbname="gone")
     async with (
