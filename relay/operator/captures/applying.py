@@ -76,6 +76,7 @@ class CaptureApplier:
     async def _try_all(self, steps: Sequence[Step]) -> list[Step]:
         results: list[Step] = []
         try:
+            self._section.current_capture_dsn()  # a connection attempt would report an unreadable secret as an outage
             async with tables.connect(self._section, self._warn, dsn=self._section.current_capture_dsn) as (
                 owner,
                 user,

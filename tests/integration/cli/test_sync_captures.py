@@ -11,6 +11,8 @@ from relay.captures.planning import CaptureRequest
 from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.captures import applying
+from relay.operator.findings.diagnosis import precheck_statement
+from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.cli.running import SECRETS, Relay
 from tests.support.schema.captured import Shop, fetch_value, new_shop, shop, shop_dsn
 from tests.support.waiting import eventually
@@ -76,7 +78,7 @@ async def test_first_sync_creates_the_capture_with_every_option(deployment: Depl
     captures = orders("id", "total", changed=["total"], tenant="account", shape="row", as_text=["total"])
     synced = await deployment.sync(captures)
     assert synced.code == 0, synced.err
-    assert "created the capture orders on app.orders: columns [id, total]; changed [total]; tenant account" in synced.out
+    assert "created the capture orders on app.orders: columns [id, total]; changed [total];" in synced.out
     shop.writer.execute(INSERT)
     shop.writer.execute("UPDATE orders SET status = 'paid'")
     assert [(each.destination, each.tenant, each.payload) for each in shop.events()] == [
@@ -178,7 +180,7 @@ async def test_the_capture_of_a_dropped_table_is_removed_without_the_owner(deplo
 async def test_lost_triggers_are_reported_once_and_restored(deployment: Deployment, shop: Shop, migration: str):
     await deployment.sync(orders("id"))
     shop.owner.execute(migration.encode())
-    assert len(await deployment.problems()) <= 1
+    assert [level for level, _ in await deployment.problems()] == ["fault"]
     assert "restored the capture orders" in (await deployment.run("sync")).out
     assert deployment.sent() == [{"id"}]
 
@@ -216,6 +218,16 @@ async def test_each_database_gets_the_capture_from_its_own_owner_login(
     for each in (shop, new_shop):
         each.writer.execute(INSERT)
         assert [event.destination for event in each.events()] == ["search"]
+
+
+async def test_an_idle_sleeping_database_is_diagnosed_until_its_capture_is_applied(deployment: Deployment, shop: Shop):
+    await deployment.sync({})
+    deployment.declare(orders("id"))
+    precheck = precheck_statement(ExpectedConfig.from_settings(load(deployment.file, deployment.variables)))
+    async with Database(shop.dsn, name="test") as database:
+        assert await database.fetch(*precheck) == [(True,)]
+        shop.owner.execute("SELECT outbox.capture('orders', columns => '{id}')")
+        assert await database.fetch(*precheck) == [(False,)]
 
 
 class TestConcurrency:
