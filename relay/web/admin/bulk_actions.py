@@ -16,7 +16,7 @@ from relay.operator.bulk.summary import JobSummary
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import bulk_command
 from relay.web.admin.bulk_search import POSITION_PARAMETERS, BulkSearch, Matches
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.links import dead_path, jobs_path
 from relay.web.admin.params import DEAD_FILTERS, JOB_FILTERS, get_filters, get_text, parse_int
 from relay.web.admin.service import BULK_ACTIONS, MAX_BULK_JOBS, BulkActionName, action_excludes_endpoints
@@ -64,7 +64,12 @@ class ChangePages(Pages):
         # which also changes rejected jobs, has its own ids unless all jobs fit into one request.
         wider_ids = found.first_candidates
         ids = wider_ids if wider_ids == found.candidates else found.first_allowed
-        dry_run = partial(self._service.run_bulk_action, verb, actor=session.actor, dry_run=True, why=None, **options)
+
+        async def dry_run(target: list[int]) -> Report:
+            return await self._service.run_bulk_action(
+                verb, target, actor=session.actor, dry_run=True, why=None, **options
+            )
+
         report = await dry_run(ids)
         wider = report if wider_ids == ids else await dry_run(wider_ids)
         is_search = "id" not in query
@@ -93,7 +98,7 @@ class ChangePages(Pages):
 
     async def change(self, verb: BulkActionName, request: Request, session: Session) -> Response:
         """Runs the bulk action that was confirmed on the preview page, and shows the result and what remains."""
-        form, query = await self._guard.read_form(request, session), request.query_params
+        form, query = submitted_fields(request), request.query_params
         options = {name: form.get(name) == "1" for name in BULK_ACTIONS[verb].options}
         is_wider = "wider_ids" in form and (options.get("force") or options.get("discard"))
         target = form.get("destination") or parse_ids(form.get("wider_ids" if is_wider else "ids", "").split(","))
@@ -139,7 +144,7 @@ class ChangePages(Pages):
 
     async def route(self, request: Request, session: Session) -> Response:
         """Routes one batch of unrouted jobs and shows the result, with a button to continue if more remain."""
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         topic, why = form.get("topic") or None, form.get("why") or None
         start, force = form.get("start", ""), form.get("force") == "1"
         routed, rest = await self._service.route_batch(topic, start=start, actor=session.actor, why=why, force=force)

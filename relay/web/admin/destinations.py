@@ -15,7 +15,7 @@ from relay.operator.status.snapshot import Forecast
 from relay.operator.trials.ping import Pinged, PingRequest
 from relay.web.admin.access import Session
 from relay.web.admin.current import DatabaseHandlers
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.inputs import SELECTION_FIELDS, By, ChangeBody, DryRun, Input, Text, Why, schema_doc
 from relay.web.admin.operation import Caller, InlineSchema, post
 from relay.web.admin.params import get_duration_s
@@ -121,7 +121,7 @@ class DestinationPages(Pages):
     async def pause(self, request: Request, session: Session) -> Response:
         """Stops every replica from sending to a destination."""
         name = request.path_params["name"]
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         registry = await self._service.registry(name, actor=session.actor)
         pause = await load_pause(self._service.database, name)
         if pause.merge_into(form):
@@ -131,7 +131,7 @@ class DestinationPages(Pages):
     async def resume(self, request: Request, session: Session) -> Response:
         """Lets every replica send to a destination again."""
         name = request.path_params["name"]
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         registry = await self._service.registry(name, actor=session.actor)
         pause = await load_pause(self._service.database, name)
         if pause.why is not None and changed_since(form.get("shown", ""), pause.fields):
@@ -147,7 +147,7 @@ class DestinationPages(Pages):
 
     async def ping(self, request: Request, session: Session) -> Response:
         """Sends a test delivery and shows the result."""
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         name = request.path_params["name"]
         pinged = await self._service.ping(name, actor=session.actor, why=form.get("why") or None)
         return self._templating.page(session, "ping.html", request=self._service.ping_request(name), pinged=pinged)

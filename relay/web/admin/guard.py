@@ -217,11 +217,6 @@ class Guard:
         except ValueError as error:
             raise HTTPException(400, str(error)) from error
 
-    async def read_form(self, request: Request, _session: Session | None) -> dict[str, str]:
-        """Returns the fields of the form that was submitted to a `post` route."""
-        fields: dict[str, str] = request.state.fields
-        return fields
-
     def check_form_token(self, session: Session | None, fields: dict[str, str]) -> None:
         """Removes the CSRF token from `fields`. Raises HTTPException 403 unless it belongs to the session."""
         if session is None or not self.authenticator.is_valid_form_token(session, fields.pop(FORM_TOKEN, "")):
@@ -308,6 +303,12 @@ def _with_form(handler: PageHandler, form: PageHandler | None) -> PageHandler:
         raise error
 
     return handle
+
+
+def submitted_fields(request: Request) -> dict[str, str]:
+    """Returns the fields of the form that was submitted to a `Guard.post` route."""
+    fields: dict[str, str] = request.state.fields
+    return fields
 
 
 def request_inputs(request: Request) -> InputFields:

@@ -28,7 +28,7 @@ from relay.web.admin.audit_page import load_audit_page
 from relay.web.admin.bulk_links import with_absolute_times
 from relay.web.admin.due_retries import load_due_retry_buttons
 from relay.web.admin.findings import example_jobs
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.links import jobs_path
 from relay.web.admin.params import (
     DEAD_FILTERS,
@@ -297,7 +297,7 @@ class OutboxPages(Pages):
 
     async def cancel(self, request: Request, session: Session) -> Response:
         """Cancels one job."""
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         job_id = parse_int(request.path_params["id"], "id")
         await self._service.cancel(job_id, actor=session.actor, why=form.get("why") or None)
         return self._guard.redirect(f"/jobs/{job_id}")

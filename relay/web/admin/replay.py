@@ -22,7 +22,7 @@ from relay.web.admin import inputs
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_links import with_absolute_times
 from relay.web.admin.current import DatabaseHandlers
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.inputs import DIGITS, TOPIC, By, DryRun, Input, Omissible, PositiveBigint, Text, Why, schema_doc
 from relay.web.admin.operation import Caller, InlineSchema, get, post
 from relay.web.admin.params import get_filters, get_text, parse_int, parse_selection
@@ -211,7 +211,7 @@ class ReplayPages(Pages):
         If counting the jobs took several requests, the preview did not count the later and the skipped jobs. If there
         are any that need the user's consent, this shows the full plan and asks again.
         """
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         selection, rate = _parse_form(form)
         replays = self._service.replays(session.actor)
         force, with_later = bool(form.get("force")), bool(form.get("with_later"))
@@ -234,7 +234,7 @@ class ReplayPages(Pages):
 
     async def stop(self, request: Request, session: Session) -> Response:
         """Stops a replay."""
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         replay_id = parse_int(request.path_params["id"], "id")
         await self._service.replays(session.actor).stop(
             replay_id, why=form.get("why") or None, force=bool(form.get("force"))

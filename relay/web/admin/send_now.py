@@ -11,7 +11,7 @@ from relay.operator.status.snapshot import DestinationStatus
 from relay.web.admin.access import Session
 from relay.web.admin.bulk_actions import parse_ids
 from relay.web.admin.bulk_search import BulkSearch
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.params import get_text
 from relay.web.admin.templating import Pages, Templating
 from relay.web.admin.unknown_params import reject_unknown
@@ -46,7 +46,7 @@ class SendNowPages(Pages):
 
         Raises HTTPException 409 if the destination is paused.
         """
-        form = await self._guard.read_form(request, session)
+        form = submitted_fields(request)
         name, topic, why = request.path_params["name"], get_text(form, "topic"), form.get("why") or None
         status = await self._status(name)
         if status.paused_why is not None:

@@ -64,10 +64,12 @@ class Submission:
     stage: Stage = field(default="not_started", init=False)
 
     def __post_init__(self) -> None:
-        entry, earlier = self._entry(), self._earlier_entries()
-        if entry in earlier:
+        if not self._id:
+            return
+        earlier = self._earlier_entries()
+        if self._entry(had_result=True) in earlier or self._entry(had_result=False) in earlier:
             self.stage = "repeated"
-        elif entry and len(earlier) >= MAX_REMEMBERED and entry < earlier[0]:
+        elif len(earlier) >= MAX_REMEMBERED and self._id < earlier[0]:
             self.stage = "too_old"
 
     @property
@@ -100,18 +102,21 @@ class Submission:
         A redirect needs none, because a reload requests its target. Changing a cookie would also evict the form from
         the browser's back/forward cache, so that Back would show it without its input.
         """
-        if self.stage != "started" or status == 303 or (entry := self._entry()) is None:
+        if self.stage != "started" or status == 303 or not self._id:
             return None
-        return ".".join(sorted([*self._earlier_entries(), entry])[-MAX_REMEMBERED:])
+        return ".".join(sorted([*self._earlier_entries(), self._entry(had_result=status == 200)])[-MAX_REMEMBERED:])
+
+    @property
+    def _id(self) -> str:
+        return form_id if _FORM_ID.fullmatch(form_id := dict(self.fields).get(FORM_ID, "")) else ""
 
     def _input(self) -> list[tuple[str, str]]:
         return [(name, value) for name, value in self.fields if name not in {FORM_TOKEN, FORM_ID}]
 
-    def _entry(self) -> str | None:
-        """Identifies the submission. A form that is submitted again with different input is a new submission."""
-        if not _FORM_ID.fullmatch(form_id := dict(self.fields).get(FORM_ID, "")):
-            return None
-        return form_id + hashlib.sha256(json.dumps([self.action, sorted(self._input())]).encode()).hexdigest()[:8]
+    def _entry(self, *, had_result: bool) -> str:
+        """Identifies the submission. A result uses up its form, but a failed form can be submitted with other input."""
+        content = [self.action, None if had_result else sorted(self._input())]
+        return self._id + hashlib.sha256(json.dumps(content).encode()).hexdigest()[:8]
 
     def _earlier_entries(self) -> list[str]:
         return sorted(filter(_ENTRY.fullmatch, self.cookie.split(".")))

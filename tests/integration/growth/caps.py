@@ -69,6 +69,7 @@ CAPS = {
     "operator.timers": {"SCAN_SIZE": _PART_CAP},
     "web.admin.audit_page": {"PAGE_SIZE": 20, "MAX_ENTRIES": _PART_CAP},
     "replay.replayer": {"_SCAN_BATCH_SIZE": _PART_CAP, "_DUE_BATCH_SIZE": _PART_CAP, "_CLOSE_BATCH_SIZE": _PART_CAP},
+    "web.admin.bulk_search": {"MAX_PAGES": 1},
     "web.admin.entity": {"MAX_JOBS": _PART_CAP, "_STEPS": 1},
     "web.admin.pages": {"_PAGES": 1},
     "web.admin.service": {

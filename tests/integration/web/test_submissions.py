@@ -197,6 +197,14 @@ async def test_every_dashboard_form_keeps_its_input_during_an_outage(
         assert f"Reason{TYPED}" in text(page), path
 
 
+async def test_form_for_all_databases_keeps_its_input_if_a_database_fails(database: str) -> None:
+    dsns = {"north": database, "south": make_conninfo(database, dbname="gone")}
+    async with multidb_site(dsns) as dashboard, dashboard.browser() as admin:
+        await log_in(admin, TOKENS["admin"])
+        page = await admin.post("/admin/all/destinations/billing/pause", data={**await filled_in(admin), "for": "2h"})
+    assert (form_fields(page)["why"], form_fields(page)["for"]) == (TYPED, "2h")
+
+
 async def test_every_portal_form_keeps_its_input_during_an_outage(forms: PortalForms, proxy: DroppingProxy) -> None:
     fields = {FORM_TOKEN: forms.customer.form_token, FORM_ID: new_form_id(), "description": TYPED}
     for path in forms.paths:

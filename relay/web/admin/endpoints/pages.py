@@ -12,7 +12,7 @@ from starlette.routing import Route
 from relay.operator.endpoints import administration, viewing
 from relay.web.admin.access import Session
 from relay.web.admin.audit_page import load_audit_page
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.params import get_filters
 from relay.web.admin.templating import Pages, Templating
 from relay.web.ui.stale_form import changed_since
@@ -95,7 +95,7 @@ class EndpointPages(Pages):
 
     async def change(self, verb: Verb, request: Request, session: Session) -> Response:
         """Disables or enables an endpoint."""
-        name, form = request.path_params["name"], await self._guard.read_form(request, session)
+        name, form = request.path_params["name"], submitted_fields(request)
         scope = await self._service.tenants.owner_scope(name, session.actor, form.get("why") or None)
         if changed_since(form.get("shown", ""), _state(await viewing.show(scope, name, with_url=False))):
             raise HTTPException(409, "the endpoint's state changed after you opened this form; check it again")
@@ -113,7 +113,7 @@ class EndpointPages(Pages):
 
         A redirect would not work: the Content Security Policy (`form-action`) stops forms from leaving this origin.
         """
-        name, form = request.path_params["name"], await self._guard.read_form(request, session)
+        name, form = request.path_params["name"], submitted_fields(request)
         tenants = self._service.tenants
         tenant = await administration.find_tenant(tenants.database, name)
         link = await tenants.portal.create_operator_link(tenant, name, actor=session.actor, why=form.get("why") or None)

@@ -21,13 +21,14 @@ from relay.operator.status.snapshot import Forecast
 from relay.text.counts import pluralize
 from relay.web.admin.access import Session
 from relay.web.admin.destinations import DEFAULT_PAUSE_REASON, PauseAction
-from relay.web.admin.guard import Guard
+from relay.web.admin.guard import Guard, submitted_fields
 from relay.web.admin.multidb.services import DatabaseServices
 from relay.web.admin.multidb.summary import DestinationTotals, sum_by_destination
 from relay.web.admin.params import get_duration_s
 from relay.web.admin.service import AdminService
 from relay.web.admin.templating import Templating
 from relay.web.ui.stale_form import changed_since, snapshot
+from relay.web.ui.submission import CURRENT_SUBMISSION
 
 # The number of databases that one confirmation covers, which keeps the form below the size limit of a request.
 _MAX_CONFIRMED = 500
@@ -103,7 +104,7 @@ class PauseAllPages:
 
     async def change(self, verb: PauseAction, request: Request, session: Session) -> Response:
         """Pauses or resumes a destination in all databases, and lists those that failed or were left alone."""
-        name, form = request.path_params["name"], await self._guard.read_form(request, session)
+        name, form = request.path_params["name"], submitted_fields(request)
         why, for_s = form.get("why") or None, get_duration_s(form, "for")
         confirmed, kept = set(form.get("confirmed", "").split()), dict[str, Pause]()
 
@@ -135,6 +136,7 @@ class PauseAllPages:
             total=len(errors),
             changed=len(errors.keys() - missed.keys() - kept.keys()),
             missed=missed,
+            submission=CURRENT_SUBMISSION.get(),
             kept=_group(kept),
             submitted={field: form.get(field, "") for field in ("why", "for")},
         )

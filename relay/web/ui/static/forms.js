@@ -13,6 +13,16 @@ if (main.dataset.resultUrl) {
   main.innerHTML = history.state.result;
 }
 
+// If Back loads a page again, its forms get new ids. Restore the old ones, so that the server recognizes a repeat.
+const idFields = () => [...main.querySelectorAll("input[name=form_id]")];
+if (performance.getEntriesByType("navigation")[0]?.type === "back_forward") {
+  for (const [index, field] of idFields().entries()) field.value = history.state?.formIds?.[index] ?? field.value;
+}
+addEventListener("submit", ({ target }) => {
+  if (!target.matches("[method=post]")) return;
+  history.replaceState({ ...history.state, formIds: idFields().map((field) => field.value) }, "");
+});
+
 addEventListener("click", (event) => {
   if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
 });

@@ -103,8 +103,8 @@ async def test_going_back_to_a_confirmed_preview_does_not_repeat_the_resend(cach
     async with opened(caching, acme, f"/endpoints/{name}/resend/delivered?since=6h") as page:
         await press(page, "Resend 1 event without pausing", "1 event will be sent again")
         await connection.execute("UPDATE outbox.job SET status = 'done', holds_lane = false, finished_at = now()")
-        await page.go_back(wait_until="commit")
-        await press(page, "Resend 1 event without pausing", "a resend was already started")
+        await page.go_back()
+        await press(page, "Resend 1 event without pausing", "already submitted this form", "alert")
     assert await rows(connection, "SELECT status FROM outbox.job") == [("done",)]
 
 
