@@ -30,7 +30,8 @@ class _JobIdType(click.IntRange):
     name = "job id"
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
-        return int(super().convert(str(value).removeprefix("#"), param, ctx))
+        value = str(value).removeprefix("#")
+        return int(super().convert(value, param, ctx))
 
 
 LIMIT = _LimitType(min=1)

@@ -128,7 +128,7 @@ class DatabaseSummary:
     @property
     def totals(self) -> Totals | None:
         """The totals of the destinations and the endpoints, or None without a response."""
-        return self.backlog and sum_totals([self.backlog, *filter(None, [self.endpoints])])
+        return sum_totals([self.backlog, *filter(None, [self.endpoints])]) if self.backlog else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +163,7 @@ def summarize(name: str, overview: Overview) -> DatabaseSummary:
     ]
     backlog = _sum_backlogs([destination.backlog for destination in destinations])
     summary = DatabaseSummary(name, "ok", backlog=backlog, destinations=destinations, replicas=len(overview.replicas))
-    endpoints = overview.endpoints and summarize_endpoints(overview.endpoints)
+    endpoints = summarize_endpoints(overview.endpoints) if overview.endpoints else None
     summary = _add_findings(replace(summary, endpoints=endpoints), overview.findings)
     unlisted = {topic for view in overview.destinations for topic in view.status.unlisted_topics}
     unlisted.update(overview.endpoints.unlisted_topics if overview.endpoints else ())
