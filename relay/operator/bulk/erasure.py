@@ -89,7 +89,8 @@ class Erasure(BulkOperation):
         return partial(filter_erasable, discard=options.get("discard", False))
 
     async def _drop_unaffected(self, ids: list[int]) -> list[int]:
-        erased = {row.id for row in await self._database.fetch("erased_among", {"ids": ids})} if ids else set()
+        rows = await self._database.fetch("erased_among", {"ids": ids}) if ids else []
+        erased = {row.id for row in rows if row.is_erased}
         return [job_id for job_id in ids if job_id not in erased]
 
     def _needs_full_scan(self, pinned: Selection) -> bool:
