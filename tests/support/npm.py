@@ -22,7 +22,7 @@ def modules(name: str = "producers", packages: Sequence[str] = PACKAGES) -> Path
 
     def install(folder: Path) -> None:
         folder.mkdir()
-        # Install scripts may download programs from hosts other than the registry, as Prisma's do.
+        # Install scripts may download programs from hosts other than the registry.
         npm = ["npm", "install", "--no-save", "--no-package-lock", "--no-audit", "--no-fund", "--ignore-scripts"]
         subprocess.run([*npm, "--prefix", folder, *packages], capture_output=True, check=True)
 

@@ -20,12 +20,11 @@ DRIVERS = Path(__file__).parent / "producers"
 _LIBRARIES = (
     *PACKAGES,
     "@electric-sql/pglite@0.6",
-    "@prisma/adapter-pg@7",
-    "@prisma/client@7",
+    "@prisma/orm-postgres@8.0.1",  # the CLI rejects any version other than the one that it depends on
     "drizzle-kit@0.31",
     "kysely@0.29",
     "postgres@4",
-    "prisma@7",
+    "prisma@8.0.2",
     "typeorm@1",
     "vitest@5",
 )
@@ -64,8 +63,8 @@ class NodeApp:
         assert old in content
         self.write(name, content.replace(old, new, 1))
 
-    def generate_prisma_client(self) -> None:
-        self.shell("npx prisma generate --schema schema.prisma")
+    def emit_prisma_contract(self) -> None:
+        self.shell("npx prisma contract emit")
 
     def export_schema(self) -> None:
         self.shell(snippet(PAGE, "export"))
@@ -87,11 +86,11 @@ class NodeApp:
             "TEST_DATABASE_URL": self.url,
             "TZ": APPLICATION_ZONE,
             "NO_COLOR": "1",
-            # Keep npm and Prisma from checking for updates, and Prisma from downloading its migration engine.
+            # Keep npm and Prisma from checking for updates, and Prisma from sending telemetry.
             "npm_config_offline": "true",
             "npm_config_update_notifier": "false",
-            "CHECKPOINT_DISABLE": "1",
-            "PRISMA_SCHEMA_ENGINE_BINARY": "/bin/false",
+            "NO_UPDATE_NOTIFIER": "1",
+            "DO_NOT_TRACK": "1",
         }
         done = subprocess.run(
             ["bash", "-ec", script],

@@ -4,6 +4,7 @@ micromamba installs Node.js, and npm installs the libraries.
 """
 
 import os
+from datetime import datetime
 from pathlib import Path
 
 import psycopg
@@ -14,7 +15,7 @@ from relay.database.connection.pool import Database
 from relay.database.schema.diff import diff_schema
 from tests.release.languages.node_app import PAGE, NodeApp
 from tests.release.languages.time_zones import DEADLINE, deadlines
-from tests.support.doc_examples.producers import TRACEPARENT, assert_paid, jobs
+from tests.support.doc_examples.producers import TRACEPARENT, jobs
 from tests.support.git import git
 from tests.support.markdown import snippet, table
 from tests.support.postgres import Postgres
@@ -26,7 +27,7 @@ pytestmark = pytest.mark.timeout(600)
 ORDERS = "CREATE TABLE orders (id bigint PRIMARY KEY, status text NOT NULL)"
 JOB = "INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}')"
 MIGRATE = {
-    "prisma": "node prisma-migrate.js",
+    "prisma": "npx prisma migration plan --name orders && npx prisma db migrate",
     "drizzle": "npx drizzle-kit migrate",
     "knex": "npx knex migrate:latest",
     "typeorm": "npx typeorm migration:run -d data-source.js",
@@ -39,6 +40,23 @@ def app(server: Postgres, tmp_path: Path) -> NodeApp:
     return NodeApp(tmp_path / "shop", make_conninfo(server.dsn("shop"), user="owner")).create()
 
 
+@pytest.fixture(scope="module")
+def prisma_contract(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The contract that Prisma's client needs. It is emitted only once, because the CLI is slow to start."""
+    app = NodeApp(tmp_path_factory.mktemp("contract") / "shop", "host=127.0.0.1 port=1 user=none dbname=none").create()
+    app.emit_prisma_contract()
+    return (app.folder / "contract.json").read_text()
+
+
+@pytest.fixture
+def prisma_app(app: NodeApp, prisma_contract: str) -> NodeApp:
+    """An application with a Prisma client, the outbox and the new order 42."""
+    app.write("contract.json", prisma_contract)
+    app.shell(snippet(PAGE, "prisma migration"))
+    execute(app.dsn, ORDERS, "INSERT INTO orders VALUES (42, 'new')")
+    return app
+
+
 def execute(dsn: str, *statements: str) -> None:
     with psycopg.connect(dsn) as connection:
         for statement in statements:
@@ -46,9 +64,10 @@ def execute(dsn: str, *statements: str) -> None:
 
 
 def install_outbox(app: NodeApp, tool: str) -> None:
-    app.export_schema()
     if tool == "prisma":
-        app.generate_prisma_client()
+        app.emit_prisma_contract()
+    else:
+        app.export_schema()
     migration = snippet(PAGE, f"{tool} migration")
     if tool in {"prisma", "drizzle"}:
         app.shell(migration)
@@ -92,41 +111,52 @@ async def test_migration_installs_the_unmodified_schema(app: NodeApp, tool: str)
     assert "nothing to do" in app.shell('RELAY_DATABASE_DSN="$DATABASE_URL" relay migrate')
 
 
-@pytest.mark.parametrize("tool", ["prisma", "typeorm"])
-def test_migration_succeeds_after_a_reset_and_keeps_the_jobs(app: NodeApp, tool: str) -> None:
-    install_outbox(app, tool)
+def test_migration_succeeds_after_a_reset_and_keeps_the_jobs(app: NodeApp) -> None:
+    install_outbox(app, "typeorm")
     capture = f"{ORDERS}; SELECT outbox.capture('orders')"
     execute(app.dsn, capture, JOB)
-    if tool == "typeorm":
-        app.shell("npx typeorm schema:drop -d data-source.js")
-    else:
-        execute(app.dsn, "DROP SCHEMA public CASCADE; CREATE SCHEMA public")  # what `prisma migrate reset` does
-    app.shell(MIGRATE[tool])
+    app.shell("npx typeorm schema:drop -d data-source.js")
+    app.shell(MIGRATE["typeorm"])
     execute(app.dsn, capture, "INSERT INTO orders VALUES (1, 'new')")
     assert [topic for _, topic, *_ in jobs(app.dsn)] == ["order.paid", "orders.created"]
 
 
-def test_table_says_which_libraries_need_json_stringify(app: NodeApp) -> None:
+def test_prisma_changes_a_table_and_keeps_the_jobs_and_the_capture(app: NodeApp) -> None:
     install_outbox(app, "prisma")
-    app.shell("node payloads.js")
-    intact = [topic for _, topic, _, payload, _ in jobs(app.dsn) if payload == '[{"order_id":42}]']
+    execute(app.dsn, "SELECT outbox.capture('orders')", JOB)
+    app.replace("contract.prisma", "status String", "status String\n  note String?")
+    app.emit_prisma_contract()
+    app.shell(f"{snippet(PAGE, 'prisma migration')}npx prisma db update && npx prisma db verify")
+    execute(app.dsn, "INSERT INTO orders (id, status, note) VALUES (1, 'new', 'gift')")
+    assert [topic for _, topic, *_ in jobs(app.dsn)] == ["order.paid", "orders.created"]
+
+
+def test_table_says_which_libraries_need_json_stringify(prisma_app: NodeApp) -> None:
+    prisma_app.shell("node payloads.js")
+    intact = [topic for _, topic, _, payload, _ in jobs(prisma_app.dsn) if payload == '[{"order_id":42}]']
     assert intact == [f"{library}.{outcome}" for library, outcome, _ in table(PAGE, "library")]
 
 
-@pytest.mark.usefixtures("strict_mode")
-def test_prisma_example_inserts_a_job(shop: str, shop_owner: str, tmp_path: Path) -> None:
-    app = NodeApp(tmp_path / "shop", shop).create()
-    app.generate_prisma_client()
-    app.shell(f"node prisma-pay.js {TRACEPARENT} {DEADLINE.isoformat()}")
-    assert_paid(shop_owner, compact=True)
-    assert deadlines(shop_owner) == {"order.paid": DEADLINE}
+@pytest.mark.parametrize(("traceparent", "deadline"), [(None, None), (TRACEPARENT, DEADLINE)])
+def test_prisma_example_inserts_a_job(prisma_app: NodeApp, traceparent: str | None, deadline: datetime | None) -> None:
+    execute(prisma_app.dsn, "SELECT outbox.set_strict_mode('error')")
+    prisma_app.shell(f"node prisma-pay.js 42 {f'{traceparent} {deadline.isoformat()}' if deadline else ''}")
+    [(_, *job)] = jobs(prisma_app.dsn)
+    assert job == ["order.paid", "orders:42", '{"order_id":42,"total":"19.99"}', traceparent]
+    assert deadlines(prisma_app.dsn) == {"order.paid": deadline}
 
 
-def test_only_prisma_sends_a_date_without_its_offset(app: NodeApp) -> None:
-    install_outbox(app, "prisma")
-    app.shell(f"node dates.js {DEADLINE.isoformat()}")
-    expected = {library: library != "Prisma" for library, *_ in table(PAGE, "library")}
-    assert {library: deadline == DEADLINE for library, deadline in deadlines(app.dsn).items()} == expected
+def test_prisma_example_inserts_no_job_if_the_commit_fails(prisma_app: NodeApp) -> None:
+    one_paid_order = "ALTER TABLE orders ADD CONSTRAINT one_paid_order UNIQUE (status) INITIALLY DEFERRED"
+    execute(prisma_app.dsn, one_paid_order, "INSERT INTO orders VALUES (13, 'paid')")
+    assert "one_paid_order" in prisma_app.shell("node prisma-pay.js 42", succeeds=False)
+    assert jobs(prisma_app.dsn) == []
+
+
+def test_every_library_but_prisma_sends_a_date_with_its_offset(prisma_app: NodeApp) -> None:
+    prisma_app.shell(f"node dates.js {DEADLINE.isoformat()}")
+    expected = {library: DEADLINE for library, *_ in table(PAGE, "library") if library != "Prisma"}
+    assert deadlines(prisma_app.dsn) == expected
 
 
 def test_knex_example_throws_the_error_of_strict_mode(app: NodeApp) -> None:

@@ -13,7 +13,10 @@ const libraries = {
   Knex: (topic, payload) => knex.withSchema("outbox").insert({ topic, payload }).into("job"),
   Kysely: (topic, payload) => kysely.insertInto("outbox.job").values({ topic, payload }).execute(),
   TypeORM: (topic, payload) => typeorm.manager.query(INSERT, [topic, payload]),
-  Prisma: (topic, payload) => prisma.$executeRaw`INSERT INTO outbox.job (topic, payload) VALUES (${topic}, ${payload}::json)`,
+  Prisma: async (topic, payload) => {
+    const insert = prisma.raw.sql`INSERT INTO outbox.job (topic, payload) VALUES (${topic}, ${payload}::json)`;
+    await prisma.execute(insert.affectedCount().build());
+  },
   "postgres.js": (topic, payload) => sql`INSERT INTO outbox.job (topic, payload) VALUES (${topic}, ${payload}::text::json)`,
   Drizzle: (topic, payload) => drizzle(pool).insert(jobs).values({ topic, payload }),
   Sequelize: (topic, payload) => sequelize.models.Job.create({ topic, payload }, { returning: ["id"] }),

@@ -1,9 +1,7 @@
-// Runs the first part of the producer scenario with the Prisma example.
-import assert from "node:assert";
+// Pays an order with the Prisma example. The arguments are the order's id, and optionally a traceparent and a deadline.
 import { payWithPrisma } from "./orders.js";
-import { connect } from "./prisma.js";
+import { prisma } from "./prisma.js";
 
-const prisma = connect("shop");
-await payWithPrisma(prisma, 42, "19.99", process.argv[2], new Date(process.argv[3]));
-await assert.rejects(payWithPrisma(prisma, 13, "19.99"), /refused at COMMIT/);
-await prisma.$disconnect();
+const [id, traceparent, deadline] = process.argv.slice(2);
+await payWithPrisma(prisma, Number(id), "19.99", traceparent, deadline && new Date(deadline));
+await prisma.close();

@@ -1,6 +1,5 @@
-import { PrismaPg } from "@prisma/adapter-pg";
-import { PrismaClient } from "./generated/client.ts";
+import postgres from "@prisma/orm-postgres/runtime";
+import { contractFromJson } from "@prisma/orm-postgres/static";
+import contractJson from "./contract.json" with { type: "json" };
 
-export function connect(schema) {
-  return new PrismaClient({ adapter: new PrismaPg({ connectionString: process.env.DATABASE_URL }, { schema }) });
-}
+export const prisma = postgres({ contract: contractFromJson(contractJson), url: process.env.DATABASE_URL });
