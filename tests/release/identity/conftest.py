@@ -27,8 +27,9 @@ def pytest_cmdline_main() -> None:
     if has_only_loopback():
         return
     if not collect_ignore:
-        for packages in ((seaweed.PACKAGE,), services.MOTO, (meilisearch.PACKAGE,)):
-            install_from_conda(*packages)
+        install_from_conda(seaweed.PACKAGE)
+        install_from_conda(meilisearch.PACKAGE)
+        services.install_moto()
     reexec_offline()
 
 
