@@ -51,8 +51,8 @@ async def run(dsn: str, url: str, slots: int) -> None:
             min_fetch_interval=0.05,
             terminal_flush_batch_size=slots,
         )
-        async def deliver(body: bytes, message: OutboxMessage) -> None:
-            await post(http, url, f"faststream-{message.raw_message.id}", body)
+        async def deliver(message: OutboxMessage) -> None:
+            await post(http, url, f"faststream-{message.raw_message.id}", message.body)
 
         async with outbox:
             await outbox.start()
