@@ -6,6 +6,8 @@ import pkgutil
 
 import pytest
 
+from relay.text.yaml_scanner import SpecScanner
+
 NAMES = (
     "psycopg:AsyncConnection.wait",
     "psycopg.abc:PQGen",
@@ -18,6 +20,7 @@ NAMES = (
     "uvicorn.protocols.http.h11_impl:H11Protocol",
     # The relay overrides these methods, so their removal from the library would otherwise go unnoticed.
     "uvicorn:Server.capture_signals",
+    *(f"ruamel.yaml.scanner:Scanner.{name}" for name in vars(SpecScanner) if not name.startswith("_")),
     "opentelemetry.sdk.metrics.export:MetricExporter.export",
 )
 # The relay builds or copies these OpenTelemetry dataclasses to add its histograms to an export.
