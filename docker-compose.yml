@@ -30,7 +30,7 @@ x-environment: &environment
 
 services:
   postgres:
-    image: postgres:18
+    image: postgres:19
     environment:
       POSTGRES_DB: shop
       POSTGRES_PASSWORD: relay
@@ -87,13 +87,13 @@ services:
 
   prometheus:
     profiles: [monitoring]
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.17.0
     configs: [{source: prometheus, target: /etc/prometheus/prometheus.yml}]
     volumes: ["./charts/relay/rules:/etc/prometheus/rules:ro"]
 
   grafana:
     profiles: [monitoring]
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.4.1
     environment:
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Admin
@@ -105,10 +105,9 @@ services:
     depends_on: [prometheus]
 
   # Without a configuration file, Jaeger accepts OTLP over HTTP on port 4318, and keeps the traces in memory.
-  # Searching in-memory traces for the tag error=true requires Jaeger 2.17 or later.
   jaeger:
     profiles: [monitoring]
-    image: jaegertracing/jaeger:2.17.0
+    image: jaegertracing/jaeger:2.23.0
     ports: ["127.0.0.1:16686:16686"]
 
 configs:
