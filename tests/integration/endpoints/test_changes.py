@@ -148,7 +148,9 @@ async def test_show_endpoint_explains_why_its_jobs_are_waiting(acme: TenantScope
         " probe_at = '2200-01-01Z'"
     )
     assert (await viewing.show(acme, name, with_url=False)).why == (
-        "the endpoint has been failing since 2026-01-02 03:04:05Z (HTTP 503); the next try is at 2200-01-01 00:00:00Z"
+        "the endpoint has been failing since 2026-01-02 03:04:05Z (HTTP 503); the next try "
+        "for entities that are not blocked is at 2200-01-01 00:00:00Z; "
+        "a job has failed permanently and blocks the later jobs of its entity; resend or skip it"
     )
     paused = await changes.pause(acme, name)
     assert ("until it is resumed" in paused.why, paused.next_try_at) == (True, None)

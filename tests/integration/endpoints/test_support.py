@@ -47,7 +47,9 @@ async def test_endpoint_list_shows_failure_start_error_and_backlog_of_a_failing_
     [row] = [
         each for each in (await run_text(installation, "endpoint list --state failing")).splitlines() if name in each
     ]
-    assert re.fullmatch(rf"{name} +acme +failing +\d{{4}}-\S+ \S+( UTC)? +4 +0 +http://127.0.0.1:9 +\* +HTTP 503", row)
+    assert re.fullmatch(
+        rf"{name} +acme +failing +\d{{4}}-\S+ \S+( UTC)? +4 +0 +http://127.0.0.1:9 +\* +HTTP 503 +-", row
+    )
     shown = await run_text(installation, f"endpoint show {name}")
     assert ("failing since" in shown, "active" in shown) == (True, False)
 

@@ -286,12 +286,13 @@ async def test_resend_selects_delivered_jobs_only_with_the_delivered_option(
 
 
 @pytest.mark.parametrize("dry_run", [True, False])
-async def test_resend_warns_about_an_incomplete_history(application, owned, connection, dry_run):
+async def test_resend_warns_about_an_incomplete_history_and_failed_events(application, owned, connection, dry_run):
     await job(connection, "acme", delivered_ago("1 h"))
     await connection.execute("INSERT INTO outbox.pruned_history VALUES (true, now() - interval '2 h', now())")
     path = f"{API}/v1/tenants/acme/endpoints/{owned.name}/resend"
     result = (await application.post(path, json={"since": "6h", "delivered": True, "dry_run": dry_run})).json()
-    assert (result["resent"], [warning["code"] for warning in result["warnings"]]) == (1, ["incomplete_history"])
+    codes = [warning["code"] for warning in result["warnings"]]
+    assert (result["resent"], codes) == (1, ["incomplete_history", "failed_events"])
     assert bool(await rows(connection, "SELECT FROM outbox.job WHERE status = 'pending'")) != dry_run
 
 
