@@ -214,7 +214,7 @@ def test_documented_commands_restore_a_dump_that_contains_the_triggers(
     with psycopg.connect(new_database, autocommit=True) as archive:
         archive.execute("CREATE SCHEMA app")
         restore(postgres, tmp_path / "orders.dump", new_database, "--single-transaction", expected=1)
-        commands = snippet("docs/produce/triggers.md", "restore")
+        commands = snippet("docs/reference/captures.md", "restore")
         environment = {"PATH": f"{postgres.binaries}:/usr/bin:/bin", "ARCHIVE_DSN": new_database}
         subprocess.run(["/bin/sh", "-ec", commands], cwd=tmp_path, env=environment, check=True)
         assert fetch_value(archive, "SELECT count(*) FROM app.orders") == 2

@@ -14,6 +14,7 @@ from relay.operator.captures import applying
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.cli.running import SECRETS, Relay
+from tests.support.markdown import snippet
 from tests.support.schema.captured import Shop, fetch_value, new_shop, shop, shop_dsn
 from tests.support.waiting import eventually
 
@@ -276,3 +277,10 @@ class TestConcurrency:
             await eventually(lambda: fetch_value(shop.admin, self.WAITING))
             await eventually(lambda: not fetch_value(shop.admin, self.WAITING))
         assert await waiting == "create"
+
+
+async def test_example_in_the_guide_sends_the_listed_columns(deployment: Deployment):
+    example = snippet("docs/produce/triggers.md", "declared")
+    deployment.file.write_text(example.replace("shop.orders", "app.orders").replace("billing:", "search:"))
+    assert (await deployment.run("sync", BILLING_SECRET=SECRETS["SIGNING"])).code == 0
+    assert deployment.sent() == [{"id", "status", "total"}]

@@ -43,7 +43,8 @@ INITIAL = """
 from django.db import migrations, models
 
 class Migration(migrations.Migration):
-    operations = [migrations.CreateModel("Order", [("id", models.BigAutoField(primary_key=True))])]
+    operations = [migrations.CreateModel("Order", [
+        ("id", models.BigAutoField(primary_key=True)), ("status", models.TextField(null=True))])]
 """
 DJANGO = """
 import json, sys
@@ -85,7 +86,7 @@ def test_each_payload_shape_matches_the_reference_docs(shop: Shop, shape: str, p
 
 def test_documented_skip_capture_example_lasts_for_one_transaction(shop: Shop) -> None:
     shop.owner.execute("INSERT INTO orders VALUES (1, 'NEW')")
-    run(shop, "statement")
+    shop.owner.execute("SELECT outbox.capture('orders')")
     run(shop, "switch")
     shop.owner.execute("UPDATE orders SET status = 'paid'")
     assert [payload["old"] for payload in shop.payloads()] == [{"status": "new"}]

@@ -6,6 +6,9 @@ import psycopg
 import pytest
 from psycopg.rows import dict_row
 
+from relay.database.schema.functions import LAST_VERSION_WITH_BODIES
+from relay.database.schema.migrate import migrate
+from relay.database.schema.migration import load_migrations
 from tests.support.schema.captured import REBUILD, Shop, fetch_value
 
 CAPTURE = "SELECT outbox.capture('orders', columns => '{id,status}');"
@@ -137,6 +140,19 @@ def test_renamed_table_keeps_its_record_when_a_restore_changes_its_oid(shop: Sho
     run(shop, CAPTURE, RENAME)
     shop.admin.execute("UPDATE outbox.capture_record SET table_oid = 1")
     assert recorded(shop) == {"sales": "active"}
+
+
+@pytest.mark.parametrize("version", [LAST_VERSION_WITH_BODIES, None], ids=["upgrade", "schema-only dump"])
+async def test_migrate_records_the_existing_captures(new_database: str, version: int | None) -> None:
+    await migrate(new_database, load_migrations()[:version])
+    with psycopg.connect(new_database, autocommit=True) as session:
+        session.execute(f"CREATE TABLE orders (id int PRIMARY KEY, status text); {CAPTURE}")
+        if version is None:
+            session.execute("TRUNCATE outbox.migration, outbox.capture_record")
+        await migrate(new_database)
+        session.execute(REBUILD)
+        found = session.execute("SELECT table_name, state, columns FROM outbox.capture_records()").fetchall()
+    assert found == [("orders", "lost", ["id", "status"])]
 
 
 class TestAnotherOwner:

@@ -82,7 +82,7 @@ def test_writes_to_a_captured_table_fail_until_the_dropped_outbox_schema_is_rest
 
 def test_documented_statement_removes_all_captures(shop: Shop) -> None:
     shop.owner.execute(PARTITIONED + CAPTURE)
-    shop.connect("capture_outbox").execute(snippet("docs/produce/triggers.md", "remove").encode())
+    shop.connect("capture_outbox").execute(snippet("docs/reference/captures.md", "remove").encode())
     assert fetch_value(shop.admin, "SELECT count(*) FROM pg_trigger WHERE tgname ~ '^outbox_capture'") == 0
     shop.writer.execute("INSERT INTO orders VALUES (1)")
     shop.owner.execute(CAPTURE)

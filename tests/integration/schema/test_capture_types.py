@@ -6,7 +6,7 @@ import json
 from psycopg import errors, sql
 
 from tests.support.markdown import snippet, table
-from tests.support.schema.captured import Shop, fetch_value
+from tests.support.schema.captured import Shop, documented_capture, fetch_value
 
 PAGE = "docs/reference/captures.md"
 
@@ -184,7 +184,7 @@ def test_user_defined_enum_domain_composite_and_range_types_are_serialized(shop:
 def test_as_text_preserves_digits_that_a_double_would_lose(shop: Shop) -> None:
     shop.owner.execute("ALTER TABLE orders ALTER id TYPE bigint, ALTER total TYPE numeric")
     shop.owner.execute("SELECT outbox.capture('orders'); INSERT INTO orders VALUES (9007199254740993, 'new', 19.90)")
-    shop.owner.execute(snippet(PAGE, "as_text").encode())
+    shop.owner.execute(documented_capture(PAGE, "as_text"))
     shop.writer.execute("UPDATE orders SET total = 20.00")
     # Parse all numbers as doubles, as JavaScript does.
     plain, as_text = (json.loads(event.text, parse_int=float) for event in shop.events())

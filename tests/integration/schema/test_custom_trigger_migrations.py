@@ -126,7 +126,7 @@ def test_documented_restore_commands_can_be_adapted_to_skip_custom_triggers(
     run_pg_program(
         postgres, "pg_dump", "--format=custom", "--table=app.orders", f"--file={tmp_path}/orders.dump", shop.dsn
     )
-    commands = snippet("docs/produce/triggers.md", "restore").replace("outbox_capture", "announce_")
+    commands = snippet("docs/reference/captures.md", "restore").replace("outbox_capture", "announce_")
     environment = {"PATH": f"{postgres.binaries}:/usr/bin:/bin", "ARCHIVE_DSN": new_database}
     with psycopg.connect(new_database, autocommit=True) as archive:
         archive.execute("CREATE SCHEMA app")

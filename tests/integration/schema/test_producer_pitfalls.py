@@ -7,11 +7,11 @@ from psycopg import errors
 
 from tests.support.markdown import snippet
 from tests.support.queries import Connection, rows, until, value
-from tests.support.schema.captured import Shop
+from tests.support.schema.captured import Shop, documented_capture
 from tests.support.schema.rows import connected
 
 CONTRACT = "docs/produce/contract.md"
-TRIGGERS = "docs/produce/triggers.md"
+WRITE_BACK = ("docs/produce/triggers.md", "write-back")
 
 ENQUEUE = "SELECT outbox.enqueue_ordered('account.changed', %s, '{}')"
 SCHEDULE = "SELECT outbox.schedule('order.reminder', 'orders:42', now(), '{}')"
@@ -22,13 +22,13 @@ COUNT = "SELECT count_jobs(now() - interval '1 hour')"
 
 @pytest.mark.parametrize(
     ("example", "renamed", "loops"),
-    [("statement", False, True), ("write-back", False, False), ("write-back", True, True)],
+    [(("docs/produce/README.md", "capture"), False, True), (WRITE_BACK, False, False), (WRITE_BACK, True, True)],
 )
 def test_changed_option_prevents_a_write_back_loop_unless_a_listed_column_is_renamed(
-    shop: Shop, example: str, *, renamed: bool, loops: bool
+    shop: Shop, example: tuple[str, str], *, renamed: bool, loops: bool
 ) -> None:
     shop.owner.execute("ALTER TABLE orders ADD synced_at timestamptz")
-    shop.owner.execute(snippet(TRIGGERS, example).encode())
+    shop.owner.execute(documented_capture(*example))
     if renamed:
         shop.owner.execute("ALTER TABLE orders RENAME total TO amount")
 

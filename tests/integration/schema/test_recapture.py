@@ -60,7 +60,7 @@ def test_listing_more_columns_widens_a_capture(shop: Shop, first: str) -> None:
 
 def test_documented_transaction_removes_the_options_on_purpose(shop: Shop) -> None:
     capture(shop, WITH_TENANT)
-    shop.owner.execute(snippet("docs/produce/triggers.md", "widen").encode())
+    shop.owner.execute(snippet("docs/reference/captures.md", "widen").encode())
     shop.writer.execute(INSERT)
     assert [(event.tenant, event.payload["row"]["total"]) for event in shop.events()] == [(None, 7)]
 

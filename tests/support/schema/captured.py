@@ -7,10 +7,14 @@ from typing import Any, NamedTuple
 
 import psycopg
 import pytest
+import yaml
+from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.rows import TupleRow
 
+from relay.config.captures import CaptureSettings
 from relay.database.schema.migrate import migrate
+from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 
 Session = psycopg.Connection[TupleRow]
@@ -101,6 +105,16 @@ class Shop:
     def close(self) -> None:
         for session in self.sessions:
             session.close()
+
+
+def documented_capture(page: str, name: str) -> sql.Composed:
+    """Returns the SQL for the capture in a page's YAML example. The table is looked up in the session's search_path."""
+    [(topic, options)] = yaml.safe_load(snippet(page, name))["captures"].items()
+    section = CaptureSettings(**options)
+    lists = [each and list(each) for each in (section.columns, section.changed, section.as_text)]
+    return sql.SQL("SELECT outbox.capture({}, {}, {}, {}, as_text => {}, tenant => {}, shape => {})").format(
+        section.table, topic, *lists, section.tenant, section.shape
+    )
 
 
 def fetch_value(session: Session, query: str, *parameters: object) -> Any:

@@ -24,6 +24,7 @@ from tests.support.markdown import snippet
 from tests.support.postgres import Postgres
 from tests.support.queries import Connection, rows, until, value
 from tests.support.receiver import Arrival, Receiver, accept, status
+from tests.support.schema.captured import documented_capture
 from tests.support.waiting import eventually
 
 PRODUCE = "docs/produce/README.md"
@@ -236,7 +237,7 @@ async def test_two_jobs_with_the_same_custom_idempotency_key_and_header_both_arr
 
 
 async def test_captured_table_sends_update_and_delete_events(shop: Shop) -> None:
-    await shop.produce(snippet(PRODUCE, "capture"))
+    await shop.produce(documented_capture(PRODUCE, "capture").as_string())
     await shop.produce("UPDATE orders SET status = 'paid' WHERE id = 42; DELETE FROM orders WHERE id = 42")
     assert [each.headers["Relay-Topic"] for each in await shop.delivered()] == ["orders.updated", "orders.deleted"]
 

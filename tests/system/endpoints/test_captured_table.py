@@ -6,9 +6,8 @@ from standardwebhooks import Webhook
 from tests.support import installation as installation_module
 from tests.support.endpoints.installation import enable
 from tests.support.endpoints.tenants import SECRET, add
-from tests.support.markdown import snippet
 from tests.support.receiver import accept, status
-from tests.support.schema.captured import Shop, fetch_value, new_shop  # noqa: F401
+from tests.support.schema.captured import Shop, documented_capture, fetch_value, new_shop  # noqa: F401
 
 INVOICES = """
 CREATE SCHEMA billing AUTHORIZATION capture_owner;
@@ -40,7 +39,7 @@ async def test_documented_capture_statement_produces_ordered_signed_events(insta
     await installation.succeed("sync")
     await installation.start()
 
-    shop.owner.execute(snippet("docs/produce/README.md", "capture").encode())
+    shop.owner.execute(documented_capture("docs/produce/README.md", "capture"))
     shop.writer.execute("INSERT INTO orders VALUES (42, 'new', 0)")
     for _ in range(10):
         shop.writer.execute("UPDATE orders SET total = total + 1")
@@ -64,7 +63,7 @@ async def test_capture_with_a_tenant_column_sends_each_row_only_to_its_tenants_e
     shop.admin.execute(INVOICES)
     await installation.start()
 
-    shop.owner.execute(snippet("docs/produce/triggers.md", "options").encode())
+    shop.owner.execute(documented_capture("docs/produce/triggers.md", "options"))
     shop.owner.execute("""
         INSERT INTO billing.invoices VALUES (1, 'draft', 5, 'acme', 3), (2, 'draft', 7, 'globex', 3);
         UPDATE billing.invoices SET total = 19.90 WHERE id = 1;

@@ -9,6 +9,7 @@ import yaml
 from tests.support.markdown import snippet
 from tests.support.nginx import nginx
 from tests.support.queries import rows, until
+from tests.support.schema.captured import documented_capture
 
 pytestmark = pytest.mark.needs("nginx")
 
@@ -36,7 +37,7 @@ async def files(tmp_path, installation, connection):
         installation.configure({"search": {**search, "url": f"{origin}/relay/docs", "secrets": [], "on_dead": "skip"}})
         await installation.command("sync")
         await connection.execute("CREATE TABLE pages (slug text PRIMARY KEY, version int)")
-        await connection.execute(snippet(PAGE, "capture"))
+        await connection.execute(documented_capture(PAGE, "destination"))
         try:
             yield lambda: {
                 each.relative_to(root / "relay").as_posix(): json.loads(each.read_bytes())

@@ -14,6 +14,7 @@ from relay.database.schema.migrate import migrate
 from tests.support.markdown import blocks, snippet
 from tests.support.postgres import Postgres
 from tests.support.queries import SMALL_IDS_SQL
+from tests.support.schema.captured import documented_capture
 from tests.support.waiting import eventually_sync
 from tests.system.testing.application import run_pytest
 
@@ -222,7 +223,7 @@ def test_plugin_records_and_forwards_the_method_and_path_of_put_and_delete_reque
     asyncio.run(migrate(new_database))
     with psycopg.connect(new_database) as connection:
         connection.execute("CREATE TABLE pages (slug text PRIMARY KEY)")
-        connection.execute(snippet("docs/produce/mirroring.md", "capture").encode())
+        connection.execute(documented_capture("docs/produce/mirroring.md", "destination"))
     (tmp_path / "conftest.py").write_text(snippet("docs/produce/testing.md", "conftest"))
     (tmp_path / "test_pages.py").write_text(MIRRORED + FORWARDED)
     printed = run_pytest(tmp_path, TEST_DATABASE=new_database)
