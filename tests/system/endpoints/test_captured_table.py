@@ -82,13 +82,13 @@ async def test_capture_with_a_tenant_column_sends_each_row_only_to_its_tenants_e
     }
 
 
-async def test_capture_functions_are_never_called_if_no_table_is_captured(installation, shop: Shop, receiver):
+async def test_replica_calls_no_capture_function_if_no_table_is_captured(installation, shop: Shop, receiver):
+    installation.configure({"search": {"url": receiver.url(), "topics": ["*", "relay.job.*"]}})
+    await installation.succeed("sync")
     shop.admin.execute(
         "UPDATE pg_proc SET prosrc = 'BEGIN RAISE undefined_function; END', prosqlbody = NULL,"
         " prolang = (SELECT oid FROM pg_language WHERE lanname = 'plpgsql') WHERE proname ~ 'capture'"
     )
-    installation.configure({"search": {"url": receiver.url(), "topics": ["*", "relay.job.*"]}})
-    await installation.succeed("sync")
     running = await installation.start()
 
     shop.owner.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('order.paid', 'order-1', '{}')")
