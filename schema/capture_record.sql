@@ -154,15 +154,20 @@ BEGIN
          GROUP BY u.name
          ORDER BY u.name);
 
-    -- The capture may also be recorded under a former name of its table, or of the table that had its topic.
-    UPDATE outbox.capture_record r
-       SET removed_at = coalesce(r.removed_at, statement_timestamp()), missed_at = greatest(r.missed_at, entry.missed_at)
-     WHERE r.topic IN (entry.topic, CASE WHEN earlier.state <> 'removed' THEN earlier.topic END)
-       AND (r.table_oid = id OR r.owner = entry.owner)
-       AND NOT EXISTS (SELECT
-                         FROM outbox.capture_records() o
-                        WHERE (o.schema_name, o.table_name) = (r.schema_name, r.table_name) AND o.tbl <> id
-                          AND o.state IN ('active', 'disabled', 'replaced'));
+    -- The capture may also be recorded under a former name of its table, or of the table that had its topic. Missed
+    -- changes concern the topic's receivers, so their warning moves with the topic.
+    WITH superseded AS (
+        UPDATE outbox.capture_record r
+           SET removed_at = coalesce(r.removed_at, statement_timestamp()), missed_at = greatest(r.missed_at, entry.missed_at)
+         WHERE r.topic IN (entry.topic, CASE WHEN earlier.state <> 'removed' THEN earlier.topic END)
+           AND (r.table_oid = id OR r.owner = entry.owner)
+           AND NOT EXISTS (SELECT
+                             FROM outbox.capture_records() o
+                            WHERE (o.schema_name, o.table_name) = (r.schema_name, r.table_name) AND o.tbl <> id
+                              AND o.state IN ('active', 'disabled', 'replaced'))
+        RETURNING r.missed_at
+    )
+    SELECT greatest(max(s.missed_at), entry.missed_at) INTO entry.missed_at FROM superseded s;
 
     INSERT INTO outbox.capture_record SELECT entry.*
         ON CONFLICT (schema_name, table_name) DO UPDATE

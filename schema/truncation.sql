@@ -44,7 +44,7 @@ DECLARE
     own_topic text := outbox.snapshot_topic(tbl);
     missed timestamptz := (SELECT r.missed_at FROM outbox.capture_records() r WHERE r.tbl = capture_dismiss.tbl);
 BEGIN
-    UPDATE outbox.capture_record r SET missed_at = NULL WHERE r.topic = own_topic AND r.missed_at = missed;
+    UPDATE outbox.capture_record r SET missed_at = NULL WHERE r.topic = own_topic AND r.missed_at <= missed;
     WITH deleted AS (DELETE FROM outbox.truncation t WHERE t.topic = own_topic RETURNING t.truncated_at)
     SELECT max(d.truncated_at) INTO truncated_at FROM deleted d;
     snapshot_sent := EXISTS (SELECT

@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      9131c37bd030
+-- functions:      d4774911a9e7
 
 -- The upgrade then calls the new outbox.prepare_capture, which records the existing captures.
 CREATE TABLE outbox.capture_record (

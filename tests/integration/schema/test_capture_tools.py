@@ -42,7 +42,7 @@ async def test_swapped_table_is_reported_as_replaced_until_the_error_hint_is_app
     assert (await problems(shop.dsn))["replaced"].startswith("app.orders has replaced app.retired")
     follow_hint(shop, CAPTURE)
     shop.writer.execute("INSERT INTO orders VALUES (1)")
-    assert (shop.lanes(), await problems(shop.dsn)) == ([("orders.created", "orders:1")], {})
+    assert (shop.lanes(), list(await problems(shop.dsn))) == ([("orders.created", "orders:1")], ["missed"])
 
 
 def test_delete_from_a_swapped_out_table_is_routed_to_capture_fault(shop: Shop) -> None:
@@ -114,7 +114,7 @@ async def test_table_renamed_and_attached_as_a_partition_emits_events_but_is_rep
     assert (await problems(shop.dsn))["replaced"].startswith(f"app.{parent} has replaced app.{child}")
     assert "changes in its other partitions produce no events" in (await problems(shop.dsn))["replaced"]
     follow_hint(shop, f"SELECT outbox.capture('{parent}', topic => 'orders')")
-    assert await problems(shop.dsn) == {}
+    assert list(await problems(shop.dsn)) == ["missed"]
 
 
 async def test_table_attached_as_a_partition_is_reported_but_can_still_send_a_snapshot(shop: Shop) -> None:
