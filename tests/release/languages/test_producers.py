@@ -16,7 +16,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from relay.local.postgres import find_binaries
 from tests.release.languages.go import GO_CACHE
-from tests.release.languages.node_app import producer_examples
+from tests.release.languages.node_app import node_modules, producer_examples
 from tests.release.languages.time_zones import APPLICATION_ZONE
 from tests.support.doc_examples.contention import ORDERS, WRITERS, assert_events_follow_commits
 from tests.support.doc_examples.producers import TRACEPARENT, assert_created, jobs
@@ -81,7 +81,7 @@ def run_program(shop: str, folder: Path, *command: str, **environment: str) -> s
 def test_node_producer_example_inserts_jobs(shop: str, shop_owner: str, tmp_path: Path, client: str) -> None:
     (tmp_path / "page.mjs").write_text(producer_examples())
     shutil.copy(DRIVERS / "main.mjs", tmp_path)
-    (tmp_path / "node_modules").symlink_to(modules())
+    (tmp_path / "node_modules").symlink_to(node_modules())
     run_program(shop, tmp_path, "node", "main.mjs", client)
     assert_created(shop_owner, compact=True)
 
