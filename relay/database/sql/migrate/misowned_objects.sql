@@ -41,7 +41,8 @@ object (schema, class, id, owner, relation) AS (
      UNION ALL
     SELECT t.typnamespace, t.tableoid, t.oid, t.typowner, NULL
       FROM outbox o
-      JOIN pg_catalog.pg_type t ON t.typnamespace = o.schema AND t.typname = 'permitted_timer' AND t.typowner <> o.owner
+      JOIN pg_catalog.pg_type t
+        ON t.typnamespace = o.schema AND t.typname IN ('permitted_timer', 'owned_table') AND t.typowner <> o.owner
      UNION ALL
     SELECT n.oid, n.tableoid, n.oid, n.nspowner, NULL
       FROM outbox o

@@ -10,7 +10,7 @@ BEGIN
                 WHERE n.nspname = 'outbox_capture'
                   AND n.nspowner = (SELECT f.proowner
                                       FROM pg_catalog.pg_proc f
-                                     WHERE f.oid = 'outbox.prepare_capture()'::pg_catalog.regprocedure)) THEN
+                                     WHERE f.oid = pg_catalog.to_regprocedure('outbox.prepare_capture()'))) THEN
         PERFORM outbox.prepare_capture();
     END IF;
 END
