@@ -15,9 +15,8 @@ from relay.config.secrets import REFERENCE_SYNTAX, UNEXPANDED_VARIABLE, Secret, 
 from relay.config.settings import Settings
 from relay.config.url import origin
 from relay.config.value_types import TOPIC_RULE, VALID_TOPIC_PATTERN
-from relay.model.destination import DATABASE_FIELD
 from relay.rules.matching.topics import is_event_topic, matches
-from relay.rules.requests.method_and_path import PING_TOPIC, field_names, path_with_query
+from relay.rules.requests.method_and_path import PING_TOPIC
 from relay.text.counts import pluralize
 from relay.text.escaping import printable
 
@@ -128,7 +127,7 @@ def _impossible_topics(settings: Settings) -> Iterator[str]:
 
 def _suspicious_requests(settings: Settings) -> Iterator[str]:
     for name, destination in settings.destinations.items():
-        for (topic, *branch), request in destination.all_requests().items():
+        for topic, *branch in destination.all_requests():
             if topic == PING_TOPIC:
                 continue
             key = printable(format_key_path(("destinations", name, "requests", topic, *branch)))
@@ -139,14 +138,6 @@ def _suspicious_requests(settings: Settings) -> Iterator[str]:
                 yield (
                     f"{key} matches none of the destination's topics, so it applies only to jobs that set this "
                     "destination explicitly"
-                )
-            target = path_with_query(request.path, request.query)
-            targets_document = field_names(target) or request.method != "POST"
-            names_database = DATABASE_FIELD in target + (request.body.parsed.text if request.body else "")
-            if settings.databases.is_present and targets_document and not names_database:
-                yield (
-                    f"{key}.path has no {DATABASE_FIELD}, so jobs from different databases can overwrite or delete "
-                    "the same document, in any order; add it unless keys are unique across databases"
                 )
 
 

@@ -59,28 +59,10 @@ def test_an_entry_that_matches_no_subscribed_topic_is_a_warning(loaded):
     assert warning.startswith("destinations.search.requests.aa.b matches none of the destination's topics")
 
 
-def test_path_without_database_placeholder_warns_with_multiple_databases(tmp_path):
-    entries = "a.x: {path: '/{entity_id}'}, a.y: {path: '/{database}/{entity_id}'}, a.z: {also_delivered: [409]}"
-    entries += ", a.w: {path: /delete-batch, body: ['{database}-{entity_id}']}"
-    file = tmp_path / "relay.yaml"
-    file.write_text(f"{SEARCH}    requests: {{{entries}}}\ndatabases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
-    [warning] = warnings(load(file, {}))
-    assert warning.startswith("destinations.search.requests.a.x.path has no {database}")
-
-
-@pytest.mark.parametrize(
-    ("entry", "count"),
-    [
-        ("path: /order-created", 0),
-        ("path: /delete-batch", 0),
-        ("query: {id: '{entity_id}'}", 1),
-        ("method: PUT", 1),
-    ],
-)
-def test_only_requests_that_address_a_document_need_the_database_placeholder(tmp_path, entry, count):
-    file = tmp_path / "relay.yaml"
-    file.write_text(f"{with_entry(entry)}databases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
-    assert len(warnings(load(file, {}))) == count
+def test_path_without_database_placeholder_is_not_a_warning_because_keys_may_be_unique(tmp_path):
+    file, entry = tmp_path / "relay.yaml", with_entry("method: PUT, path: '/{entity_id}'")
+    file.write_text(f"{entry}databases: {{named: {{north: {{dsn: dbname=north}}}}}}\n")
+    assert not warnings(load(file, {}))
 
 
 def with_entry(entry):
