@@ -1,5 +1,6 @@
 -- Pauses a destination on all replicas, replacing the reason and end time of any earlier pause. Writes an audit log
--- entry unless both are unchanged. The pause ends at `until` (heartbeat.sql) or, if that is null, when resume.sql runs.
+-- entry unless both are unchanged or `actor` is null. The pause ends at `until` (heartbeat.sql) or, if that is null,
+-- when resume.sql runs.
 --
 -- A running backfill has its own pause, which must last until the backfill ends. In that case the operator's pause is
 -- stored in the backfill's row, and takes effect afterward.
@@ -41,6 +42,6 @@ recorded AS (
     INSERT INTO outbox.operation (actor, verb, destination, detail)
     SELECT %(actor)s::text, 'pause', p.name, jsonb_build_object('why', p.why)
       FROM pause p
-     WHERE p.changed
+     WHERE p.changed AND %(actor)s::text IS NOT NULL
 )
 SELECT p.changed FROM pause p

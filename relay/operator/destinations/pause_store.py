@@ -29,8 +29,18 @@ async def load_pauses(source: Database | Transaction, destination: str) -> Store
     return StoredPauses(Pauses(current, covered), row.now, row.is_backfilling)
 
 
-async def write_pauses(transaction: Transaction, destination: str, pauses: Pauses, *, actor: str) -> bool:
-    """Stores the pauses, unless there are none. Returns whether the reason or end time that is in effect changed."""
+async def lock_pauses(transaction: Transaction, destination: str) -> StoredPauses:
+    """Locks the destination, which is added if it is not registered yet, and returns its pauses."""
+    await transaction.fetch("destination_add", {"name": destination})
+    await transaction.fetch("destination_lock", {"name": destination})
+    return await load_pauses(transaction, destination)
+
+
+async def write_pauses(transaction: Transaction, destination: str, pauses: Pauses, *, actor: str | None) -> bool:
+    """Stores the pauses, unless there are none. Returns whether the reason or end time that is in effect changed.
+
+    Such a change is recorded in the audit log, unless `actor` is None.
+    """
     current, covered = pauses
     if current is None:
         return False

@@ -19,7 +19,7 @@ from relay.model.notification import NotifyCommand
 from relay.model.subscription import Subscription
 from relay.multidb.sleep_status import is_visited, sleep_status, visit_intervals_s
 from relay.operator.destinations.pause_rules import Pause, Pauses, after_pause, after_resume_all
-from relay.operator.destinations.pause_store import load_pauses, write_pauses
+from relay.operator.destinations.pause_store import load_pauses, lock_pauses, write_pauses
 from relay.operator.destinations.remaining_jobs import InheritedJobs, RemainingJobs, count_remaining
 from relay.operator.destinations.reused_names import SetAside, sort_out_old_jobs
 from relay.operator.endpoints.administration import find_tenant
@@ -304,9 +304,7 @@ class Destinations:
         longer pause alone, unless the user has confirmed that pause (`is_confirmed`).
         """
         async with self._database.transaction() as transaction:
-            await transaction.fetch("destination_add", {"name": destination})
-            await transaction.fetch("destination_lock", {"name": destination})
-            before, now, is_backfilling = await load_pauses(transaction, destination)
+            before, now, is_backfilling = await lock_pauses(transaction, destination)
             new, earlier = _new_pause(why, now, for_s, shared=shared), before.current
             after = after_pause(before.without_current() if earlier and is_confirmed(earlier) else before, new)
             changed = await write_pauses(transaction, destination, after, actor=self._actor)

@@ -9,10 +9,10 @@ import contextlib
 
 from relay.config.sections import DatabaseSection
 from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
-from relay.database.connection.pool import Database
-from relay.database.row import Row
-from relay.database.statements import as_jsonb
+from relay.database.connection.pool import Database, Transaction
 from relay.errors import RelayError
+from relay.operator.destinations.pause_rules import Pause, after_pause
+from relay.operator.destinations.pause_store import lock_pauses, write_pauses
 from relay.runtime.process import Process
 from relay.runtime.startup import create_pool
 from relay.tasks import race
@@ -35,18 +35,25 @@ class Joiner:
             return False
         [membership] = await database.fetch("membership_read", {})
         if membership.name != section.name:
-            pauses: dict[str, Row] = {}
+            pauses: dict[str, Pause] = {}
             await race(self._find_pauses(section.name, pauses), asyncio.sleep(_SEARCH_TIMEOUT_S))
             joining = {"name": section.name, "scopes_keys": not (membership.was_served or membership.has_replica)}
-            rows = as_jsonb([{"name": p.name, "why": p.why, "until": p.until} for p in pauses.values()])
             async with database.transaction() as transaction:
-                if await transaction.fetch("membership_write", joining) and pauses:
-                    await transaction.fetch("adopt_pauses", {"pauses": rows, "actor": self._process.locked_by})
+                if await transaction.fetch("membership_write", joining):
+                    for destination in sorted(pauses):
+                        await self._adopt(transaction, destination, pauses[destination])
                 [membership] = await transaction.fetch("membership_read", {})
         self._joined[section.name] = None
         return bool(membership.scopes_keys)
 
-    async def _find_pauses(self, own_name: str, pauses: dict[str, Row]) -> None:
+    async def _adopt(self, transaction: Transaction, destination: str, pause: Pause) -> None:
+        """Applies a shared pause as if the database had been there when it was set."""
+        after = after_pause((await lock_pauses(transaction, destination)).pauses, pause)
+        if await write_pauses(transaction, destination, after, actor=None):
+            entry = {"name": destination, "why": pause.text, "actor": self._process.locked_by}
+            await transaction.fetch("record_adopted_pause", entry)
+
+    async def _find_pauses(self, own_name: str, pauses: dict[str, Pause]) -> None:
         """Adds the other databases' shared pauses to `pauses`, until a database that has been served responds."""
         members = self._process.directory.members
         for name in self._joined | dict.fromkeys(members):
@@ -55,12 +62,12 @@ class Joiner:
                 if not reading.cancelled() and reading.result():
                     return
 
-    async def _read_peer(self, peer: DatabaseSection, pauses: dict[str, Row]) -> bool:
+    async def _read_peer(self, peer: DatabaseSection, pauses: dict[str, Pause]) -> bool:
         name, on_warning = self._process.connection_name, self._process.report_lost_event
         with contextlib.suppress(RelayError, *DATABASE_ERRORS):
             async with create_pool(peer, name, on_warning=on_warning, stay_connected=False) as database:
                 [membership], found = await database.transact(("membership_read", {}), ("shared_pauses", {}))
-            pauses.update({pause.name: pause for pause in found})
+            pauses.update({row.name: Pause.from_text(row.why, row.until, "shared") for row in found})
             return bool(membership.was_served)
         raise_if_cancelled()
         return False

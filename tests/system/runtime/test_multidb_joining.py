@@ -89,3 +89,22 @@ async def test_database_that_is_added_later_adopts_a_pause_of_all_databases(
     await installation.succeed("resume", "shop")
     await installation.succeed(*RUN)
     assert len(receiver.arrivals) == 1
+
+
+async def test_database_that_joins_during_its_own_shorter_pause_stays_paused_afterward(
+    installation: Installation, several, receiver
+) -> None:
+    dsns = several("north", "south")
+    configure(installation, receiver, {"north": dsns["north"]})
+    await installation.succeed("pause", "shop", "--for", "2h")
+    configure(installation, receiver, dsns)
+    await installation.succeed("pause", "shop", "--database", "south", "--for", "1h", "--why", "import")
+    await installation.succeed(*RUN)
+    async with connected(dsns["south"]) as connection:
+        await connection.execute("UPDATE outbox.destination SET paused_until = paused_until - interval '1 h'")
+        audit = await connection.execute("SELECT count(*) FROM outbox.operation WHERE verb = 'pause'")
+        assert await audit.fetchone() == (2,)
+    await insert(dsns["south"], "paid")
+    await installation.succeed(*RUN)
+    assert receiver.arrivals == []
+    assert "south: shop keeps its earlier pause: import" in (await installation.command("resume", "shop")).output

@@ -3,7 +3,7 @@
 --
 -- locks   none.
 -- index   destination_pkey; backfill_pkey. outbox.shared_pause is scanned.
-SELECT d.name, p.why, to_json(p.until) AS until
+SELECT d.name, p.why, p.until
   FROM outbox.shared_pause s
   JOIN outbox.destination d ON d.name = s.destination AND d.paused_at IN (s.paused_at, s.own_at)
   LEFT JOIN outbox.backfill b ON b.destination = d.name AND b.ended_at IS NULL
