@@ -84,7 +84,7 @@ def option_omitted(declared: DeclaredCapture, option: str) -> Advice:
 
 def unknown_columns(declared: DeclaredCapture, columns: Sequence[str]) -> Advice:
     """The declared capture names columns that its table lacks."""
-    remedy = "write each name as it is stored, with its upper case, or add the column first"
+    remedy = "write each name as it is stored, with its upper case, or run `relay sync` after the column is added"
     return Advice(f"{declared.table} has no column {', '.join(columns)}", remedy)
 
 

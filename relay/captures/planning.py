@@ -14,7 +14,17 @@ from relay.text.messages import Advice
 from relay.text.table_names import TableName
 
 Action = Literal["keep", "create", "restore", "change", "remove"]
-ObstacleKind = Literal["missing_table", "busy", "raced", "needs_option", "needs_sync", "needs_owner", "rejected"]
+ObstacleKind = Literal[
+    "missing_table",
+    "missing_column",
+    "missing_key",
+    "busy",
+    "raced",
+    "needs_option",
+    "needs_sync",
+    "needs_owner",
+    "rejected",
+]
 
 _OPTIONS = ("topic", "columns", "changed", "tenant", "shape", "as_text")
 _WITH_TRIGGERS = ("active", "disabled", "replaced")
@@ -119,7 +129,7 @@ def table_of(record: CaptureRecord) -> TableName:
 
 
 def plan(request: CaptureRequest, facts: CaptureFacts) -> list[Step]:
-    """Returns a step for each capture to remove, followed by one for each declared capture."""
+    """Returns a step for each capture to remove, followed by the steps for each declared capture."""
     declared_tables = {each.table for each in request.declared}
     # A declared table keeps its triggers and only gets its new topic, so that it misses no change.
     removals = [
@@ -129,7 +139,8 @@ def plan(request: CaptureRequest, facts: CaptureFacts) -> list[Step]:
         and each.state != "removed"
         and ((table := table_of(each)) not in declared_tables or each.state == "gone")
     ]
-    return removals + [_plan_declared(each, request, facts) for each in request.declared]
+    steps = [_plan_declared(each, request, facts) for each in request.declared]
+    return removals + [each for step in steps for each in (*_plan_fallback(step, request, facts), step)]
 
 
 def find_undeclared(request: CaptureRequest, records: Iterable[CaptureRecord]) -> list[str]:
@@ -162,6 +173,17 @@ def _plan_declared(declared: DeclaredCapture, request: CaptureRequest, facts: Ca
         or _find_mistake(declared, table)
     )
     return replace(step, obstacle=obstacle)
+
+
+def _plan_fallback(step: Step, request: CaptureRequest, facts: CaptureFacts) -> list[Step]:
+    """If a change is blocked, restores the capture with its recorded options, so that it stops missing changes."""
+    if step.obstacle is None or step.before is None or step.before.topic != step.topic:
+        return []
+    old = step.before
+    columns, changed, as_text = (tuple(each) if each else None for each in (old.columns, old.changed, old.as_text))
+    recorded = DeclaredCapture(step.table, old.topic, columns, changed, old.tenant, old.shape, as_text)
+    fallback = _plan_declared(recorded, request, facts)
+    return [fallback] if fallback.is_ready and fallback.action == "restore" else []
 
 
 def _only_adds(step: Step, record: CaptureRecord | None, table: TableFacts) -> bool:
@@ -209,8 +231,8 @@ def _find_mistake(declared: DeclaredCapture, table: TableFacts) -> Obstacle | No
     """Finds the common reasons for which outbox.capture fails, so that they need no lock and show in a dry run."""
     named = [*(declared.columns or ()), *(declared.changed or ()), *(declared.as_text or ()), declared.tenant]
     if unknown := [name for name in dict.fromkeys(named) if name is not None and name not in table.columns]:
-        return Obstacle("rejected", messages.unknown_columns(declared, unknown))
-    return None if table.key else Obstacle("rejected", messages.no_key(declared))
+        return Obstacle("missing_column", messages.unknown_columns(declared, unknown))
+    return None if table.key else Obstacle("missing_key", messages.no_key(declared))
 
 
 def _unordered(value: object) -> object:

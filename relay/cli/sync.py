@@ -145,7 +145,7 @@ class _Sync:
                 preview = await preview_sync(database, self._destinations, **arguments)
                 captures = await self._sync_captures(database, settings)
                 sync_output.print_preview(preview, captures, as_json=options.as_json)
-                return _EXIT_INCOMPLETE if any(each.obstacle == "rejected" for each in captures.captures) else 0
+                return _EXIT_INCOMPLETE if any(each.is_rejected for each in captures.captures) else 0
             synced = await registry.sync(self._destinations, **arguments)
             listing = build_listing(self._destinations, settings.endpoints.topics)
             synced = replace(synced, waiting=await count_removed_topic_jobs(database, synced.unlisted, listing))

@@ -24,8 +24,9 @@ from relay.telemetry import event
 # This only bounds an attempt that hangs, for example while it connects as the tables' owner.
 _HEAD_START_S = 2.0
 _FIRST_RETRY_S, _MAX_RETRY_S = 0.5, 15.0
-# These obstacles can end without an operator: the application may create its tables after the relay has started.
-_TRANSIENT = frozenset({"missing_table", "busy", "raced"})
+# These obstacles can end without an operator: the application's migrations may run after the relay has started, and may
+# build a table in several steps.
+_TRANSIENT = frozenset({"missing_table", "missing_column", "missing_key", "busy", "raced"})
 
 
 @contextlib.asynccontextmanager

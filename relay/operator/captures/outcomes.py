@@ -27,9 +27,14 @@ class CaptureOutcome:
     sql: str | None
 
     @property
+    def is_rejected(self) -> bool:
+        """Whether the step would fail even with the login of the table's owner."""
+        return self.obstacle in {"missing_key", "rejected"}
+
+    @property
     def is_failure(self) -> bool:
         """Whether `relay sync` fails. The other obstacles only warn, so that an install or a rollback completes."""
-        return self.obstacle in {"needs_owner", "rejected"}
+        return self.is_rejected or self.obstacle == "needs_owner"
 
     @property
     def is_planned(self) -> bool:

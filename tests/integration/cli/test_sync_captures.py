@@ -132,6 +132,13 @@ async def test_a_missing_table_only_warns_and_the_others_are_captured(deployment
     assert [level for level, _ in await deployment.problems()] == ["warning"]
 
 
+async def test_a_column_that_is_not_added_yet_only_warns_but_fails_the_check(deployment: Deployment):
+    await deployment.sync(orders("id"))
+    early = await deployment.sync(orders("id", "later"))
+    assert (early.code, "has no column later" in early.err, deployment.sent()) == (0, True, [{"id"}])
+    assert [level for level, _ in await deployment.problems()] == ["fault"]
+
+
 async def test_a_capture_that_sql_rejects_fails_the_sync_but_not_the_others(deployment: Deployment, shop: Shop):
     shop.owner.execute("""
         CREATE TABLE parent (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -184,6 +191,14 @@ async def test_lost_triggers_are_reported_once_and_restored(deployment: Deployme
     assert [level for level, _ in await deployment.problems()] == ["fault"]
     assert "restored the capture orders" in (await deployment.run("sync")).out
     assert deployment.sent() == [{"id"}]
+
+
+async def test_a_stale_file_restores_lost_triggers_with_the_recorded_columns(deployment: Deployment, shop: Shop):
+    await deployment.sync(orders("id", "account"))
+    await deployment.sync(orders("id"))
+    shop.owner.execute(REBUILD)
+    stale = await deployment.sync(orders("id", "account"))
+    assert (stale.code, "--restore-column" in stale.err, deployment.sent()) == (0, True, [{"id"}])
 
 
 async def test_dry_run_lists_the_captures_and_their_locks_but_takes_none(deployment: Deployment, shop: Shop):

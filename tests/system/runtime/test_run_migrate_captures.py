@@ -18,7 +18,7 @@ async def _drop_tables(connection: Connection) -> AsyncIterator[None]:
     """Other tests share this database."""
     yield
     await connection.execute("""
-        DROP TABLE IF EXISTS fresh, rebuilt, busy, later, narrowed, stopped;
+        DROP TABLE IF EXISTS fresh, rebuilt, busy, later, keyless, empty, narrowed, stopped;
         DROP SCHEMA outbox_capture CASCADE;
         DELETE FROM outbox.capture_record""")
 
@@ -31,19 +31,21 @@ async def start(installation: Installation, receiver: Receiver, *tables: str, co
     return replica
 
 
-async def test_changes_arrive_from_new_rebuilt_busy_and_later_tables(
+async def test_changes_arrive_from_new_rebuilt_busy_later_and_unfinished_tables(
     installation: Installation, receiver: Receiver, connection: Connection
 ) -> None:
     for name in ("fresh", "rebuilt", "busy"):
         await connection.execute(TABLE.format(name))
     await connection.execute("SELECT outbox.capture('rebuilt', columns => '{id}', shape => 'row'); DROP TABLE rebuilt")
     await connection.execute(TABLE.format("rebuilt"))
-    tables = ("fresh", "rebuilt", "busy", "later")
+    await connection.execute("CREATE TABLE keyless (id int); CREATE TABLE empty ()")
+    tables = ("fresh", "rebuilt", "busy", "later", "keyless", "empty")
     async with connection.transaction():
         await connection.execute("LOCK busy IN ROW EXCLUSIVE MODE")
         replica = await start(installation, receiver, *tables)
         await replica.event("capture_not_applied", capture="later")
     await connection.execute(TABLE.format("later"))
+    await connection.execute("ALTER TABLE keyless ADD PRIMARY KEY (id); ALTER TABLE empty ADD id int PRIMARY KEY")
     for name in tables:
         await replica.event("capture_applied", capture=name)
         await connection.execute(INSERT.format(name))

@@ -25,8 +25,8 @@ def planned(declared=None, record=None, table=None, **options) -> list[Step]:
     return plan(request, CaptureFacts(records, {ORDERS: replace(TABLE, **table or {})}))
 
 
-def result(step: Step) -> str:
-    return step.obstacle.kind if step.obstacle else step.action
+def result(*steps: Step) -> str:
+    return " ".join(step.obstacle.kind if step.obstacle else step.action for step in steps)
 
 
 # (changes to the declaration, to the record and to the table; the results for a sync and for a starting replica)
@@ -37,7 +37,14 @@ CASES = {
     "identical but a column is gone": ({}, {}, {"columns": ["id"]}, "keep", "keep"),
     "no table": ({}, {"state": "gone"}, {"id": None}, "missing_table", "missing_table"),
     "lost": ({}, {"state": "lost"}, BARE, "restore", "restore"),
-    "lost and different": (WITH_EMAIL, {"state": "lost"}, BARE, "change", "needs_sync"),
+    "lost and different": (WITH_EMAIL, {"state": "lost"}, BARE, "change", "restore needs_sync"),
+    "lost, with a removed column":
+        (WITH_EMAIL, {"state": "lost", "removed_columns": ["email"]}, BARE,
+         "restore needs_option", "restore needs_sync"),
+    "lost with another topic": ({}, {"state": "lost", "topic": "sales"}, BARE, "needs_option", "needs_sync"),
+    "lost together with a column":
+        ({"columns": ("id",)}, {"state": "lost"}, BARE | {"columns": ["id"]}, "change", "needs_sync"),
+    "disabled and different": (WITH_EMAIL, {"state": "disabled"}, {}, "change", "needs_sync"),
     "one trigger dropped": ({}, {"state": "disabled"}, BARE, "restore", "restore"),
     "disabled": ({}, {"state": "disabled"}, {}, "restore", "needs_sync"),
     "swapped": ({}, ON_OLD | {"state": "replaced"}, BARE | {"replaces": "app.old"}, "restore", "needs_sync"),
@@ -52,14 +59,15 @@ CASES = {
     "columns that the shape key removed":
         ({}, {"shape": "key", "removed_columns": ["status"]}, {}, "needs_option", "needs_sync"),
     "all after a list": ({"columns": None}, {}, {}, "rejected", "needs_sync"),
-    "all after a list that is lost": ({"columns": None}, {"state": "lost"}, BARE, "rejected", "needs_sync"),
+    "all after a list that is lost":
+        ({"columns": None}, {"state": "lost"}, BARE, "restore rejected", "restore needs_sync"),
     "all after the shape key": ({"columns": None}, {"columns": None, "shape": "key"}, {}, "rejected", "needs_sync"),
     "rollback to all": ({"columns": None}, {"removed_columns": ["email"]}, {}, "needs_option", "needs_sync"),
     "no tenant": ({}, {"tenant": "org"}, {}, "rejected", "needs_sync"),
     "table has another topic": ({}, {"topic": "sales"}, {}, "needs_option", "needs_sync"),
     "topic has another table": ({}, ON_OLD, BARE, "needs_option", "needs_option"),
-    "unknown column": ({"changed": ("Status",)}, None, BARE, "rejected", "rejected"),
-    "no primary key": ({}, None, BARE | {"key": None}, "rejected", "rejected"),
+    "unknown column": ({"changed": ("Status",)}, None, BARE, "missing_column", "missing_column"),
+    "no primary key": ({}, None, BARE | {"key": None}, "missing_key", "missing_key"),
 }  # fmt: skip
 
 
