@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from relay.captures.planning import CaptureFacts, CaptureRequest, Step, TableFacts, plan, table_of
 from relay.captures.records import capture_records
 from relay.database.connection.pool import Database, Transaction
+from relay.database.statements import as_jsonb
 from relay.model.captures import DeclaredCapture
 from relay.text.table_names import TableName
 
@@ -17,6 +18,11 @@ async def read_facts(database: Database | Transaction, request: CaptureRequest) 
     parameters = {"schemas": [each.schema for each in names], "names": [each.name for each in names]}
     rows = await database.fetch("declared_tables", parameters) if names else []
     return CaptureFacts(records, {TableName(row.schema_name, row.table_name): row.into(TableFacts) for row in rows})
+
+
+def to_parameter(declared: Sequence[DeclaredCapture]) -> object:
+    """Returns the `captures` parameter of any_capture_unapplied.sql."""
+    return as_jsonb([{"schema": each.table.schema, "name": each.table.name, "topic": each.topic} for each in declared])
 
 
 async def find_unapplied(database: Database, declared: Sequence[DeclaredCapture]) -> list[Step]:

@@ -6,8 +6,10 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from relay.captures import declared
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.pool import Database
+from relay.database.statements import Parameters
 from relay.maintenance.incidents.observations import has_symptoms
 from relay.maintenance.incidents.tracker import IncidentTracker
 from relay.model.finding import Finding
@@ -40,6 +42,10 @@ class FindingsReader:
         self._is_tracking = False
         self._hints: IncidentHints | None = None
         self._failed_s = -math.inf
+
+    def hint_parameters(self) -> Parameters:
+        """Returns the parameters that sample_scope.sql needs for the `IncidentHints`."""
+        return {"captures": declared.to_parameter(self._tracker.declared_captures() if self._tracker else ())}
 
     def set_hints(self, hints: IncidentHints) -> None:
         """Stores the hints from the sample that this replica is taking, for the next `check_incidents`."""

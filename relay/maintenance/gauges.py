@@ -248,7 +248,7 @@ class Sampler:
             await self._watermark_updater.advance(transaction, last) if is_vacuum_blocked else (None, None)
         )
         [endpoints] = await transaction.fetch(*counts_statement(max_jobs))
-        [scope] = await transaction.fetch("sample_scope", {"cap": COUNT_CAP})
+        [scope] = await transaction.fetch("sample_scope", {"cap": COUNT_CAP, **self._findings.hint_parameters()})
         self._findings.set_hints(scope.into(IncidentHints))
         job_gauges = await _job_gauges(
             transaction, scope, listing, count, max_jobs=max_jobs, running=_has_late_jobs(self.gauges)

@@ -5,7 +5,8 @@
 --   * the columns that determine whether an incident check is needed.
 --
 -- The check for broken captures scans pg_trigger. It therefore runs only in the first sample of each minute, and only
--- if incident events have a subscriber and a table has ever been captured.
+-- if incident events have a subscriber and a table has ever been captured. The check for unapplied captures
+-- uses the catalog's indexes.
 --
 -- locks   none.
 -- index   destination_pkey; replica_pkey; timer_due and timer_failed, each from its start; one row of
@@ -34,7 +35,8 @@ SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
                               WHERE date_trunc('minute', s.taken_at) = date_trunc('minute', now()))
             THEN \ir any_capture_broken.sql
             ELSE false
-       END AS has_broken_capture
+       END OR e.subscribed AND \ir any_capture_unapplied.sql
+           AS has_broken_capture
   FROM (SELECT \ir incident_subscribed.sql
                AS subscribed
         OFFSET 0) e

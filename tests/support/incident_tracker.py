@@ -5,9 +5,10 @@ from relay.database.connection.pool import Database
 from relay.maintenance.incidents.tracker import IncidentTracker
 
 
-def make_tracker(database: Database, name: str = "") -> IncidentTracker:
+def make_tracker(database: Database, name: str = "", **sections: object) -> IncidentTracker:
     """Returns a tracker that opens or closes an incident at the second check."""
-    settings = Settings.model_validate({"database": {"dsn": "dbname=unused"}, "defaults": {"failing_after_s": 1e-4}})
+    content = {"database": {"dsn": "dbname=unused"}, "defaults": {"failing_after_s": 1e-4}, **sections}
+    settings = Settings.model_validate(content)
     return IncidentTracker(database, name, lambda: settings)
 
 

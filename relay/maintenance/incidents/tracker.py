@@ -11,6 +11,7 @@ from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.maintenance.incidents.observations import affected_destinations, observe
+from relay.model.captures import DeclaredCapture
 from relay.operator.findings.destination_rules import LATE_S
 from relay.operator.findings.diagnosis import diagnose_with_facts
 from relay.operator.findings.facts import ExpectedConfig
@@ -54,11 +55,17 @@ class IncidentTracker:
             report_failure(error)
             return IncidentCheck(None)
 
+    def declared_captures(self) -> tuple[DeclaredCapture, ...]:
+        """Returns the captures that the current configuration declares."""
+        return self._settings().declared_captures()
+
     async def _check(self) -> IncidentCheck:
         # Read the state before the findings, so that the write is rejected if another replica stores a check meanwhile.
         [state] = await self._database.fetch("incident_read", {})
-        # Pass an empty configuration instead of this replica's, so that all replicas compute the same findings.
-        status, facts = await diagnose_with_facts(self._database, ExpectedConfig({}, 0))
+        # Omit this replica's destinations, so that all replicas compute the same findings. Its captures are needed,
+        # because one that was never applied has left no trace in the database.
+        expected = ExpectedConfig({}, 0, captures=self.declared_captures())
+        status, facts = await diagnose_with_facts(self._database, expected)
         if not status.is_served:
             return IncidentCheck(status)  # `no_replica` hides other findings, which would look like a recovery
         incidents: dict[str, Incident] = {}

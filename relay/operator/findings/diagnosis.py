@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 
-from relay.captures.declared import find_unapplied
+from relay.captures import declared
 from relay.captures.listing import captures_with_errors, truncated_captures
 from relay.database.connection.errors import PRIVILEGE_ERRORS
 from relay.database.connection.pool import Database
@@ -81,7 +81,7 @@ def precheck_statement(expected: ExpectedConfig) -> tuple[str, Parameters]:
         "topics": as_jsonb({name: list(topics) for name, topics in expected.topics.items()}),
         "endpoint_topics": list(expected.endpoint_topics),
         "sends_deletes": bool(expected.delete_subscribers),
-        "capture_topics": [each.topic for each in expected.captures],
+        "captures": declared.to_parameter(expected.captures),
         "age": table_rules.XID_AGE_THRESHOLD,
         "dead_rows": table_rules.MIN_DEAD_ROWS,
         "index_bytes": table_rules.MIN_INDEX_BYTES,
@@ -136,7 +136,7 @@ async def _load_facts(
         },
         captures=captures,
         truncated=await truncated_captures(database, captures),
-        unapplied_captures=await find_unapplied(database, expected.captures),
+        unapplied_captures=await declared.find_unapplied(database, expected.captures),
         table_problems=await _table_problems(database),
         visited_every_s=every_s,
         replica_findings={row.replica: parse_findings(row.findings) for row in reported},

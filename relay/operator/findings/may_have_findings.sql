@@ -2,7 +2,7 @@
 -- checks the database skips the more expensive statements of `relay status`.
 --
 -- `topics` maps each configured destination to its topics, and `endpoint_topics` lists the configured endpoint topics.
--- `sends_deletes` is true if any destination sends DELETE requests, and `capture_topics` names the declared captures. The
+-- `sends_deletes` is true if any destination sends DELETE requests, and `captures` lists the declared captures. The
 -- other parameters are the minimum thresholds of the `table_aged` finding; see table_rules.py.
 --
 -- locks   none.
@@ -31,8 +31,7 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
     OR \ir read_only_default.sql
     OR \ir any_capture_broken.sql
-    OR EXISTS (SELECT FROM unnest(%(capture_topics)s::text[]) AS w (topic)
-                WHERE w.topic NOT IN (SELECT c.topic FROM outbox.captures() c))
+    OR \ir any_capture_unapplied.sql
     OR EXISTS (SELECT FROM outbox.capture_record r WHERE r.missed_at IS NOT NULL AND r.removed_at IS NULL)
     OR %(sends_deletes)s::boolean
        AND EXISTS (SELECT FROM outbox.captures() c WHERE outbox.capture_truncated_at(c.topic) IS NOT NULL)

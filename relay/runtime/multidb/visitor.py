@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import NamedTuple
 
 from relay import __version__
+from relay.captures import declared
 from relay.config.sections import DatabaseSection
 from relay.database.connection.errors import SCHEMA_ERRORS
 from relay.database.connection.pool import Database
@@ -271,6 +272,7 @@ class Visitor:
             and not budgets.in_mass_failure(time.monotonic()),
             "until_idle": process.until_idle,
             "maintenance_every_s": self._maintenance_interval_s(),
+            "captures": declared.to_parameter(process.settings.declared_captures()),
             "findings": as_jsonb(findings) if findings else None,
         }
 

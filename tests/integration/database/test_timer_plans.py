@@ -20,7 +20,7 @@ TENANT = {"tenant": "tenant-7", "erased_at": None}
 STATEMENTS = {
     "finding_outbox": {},
     "may_have_findings": precheck_statement(ExpectedConfig({}, 0))[1],
-    "sample_scope": {"cap": 5_000},
+    "sample_scope": {"cap": 5_000, "captures": "[]"},
     "timer_next": {"limit": 5, "set_aside": False},
     "timer_scan": dict.fromkeys(TimerSelection.__slots__)
     | {

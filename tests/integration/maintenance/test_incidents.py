@@ -67,7 +67,7 @@ async def events(connection):
     return await rows(connection, query)
 
 
-def sampler(pool, *, every_s=0.0):
+def sampler(pool, *, every_s=0.0, **sections):
     return Sampler(
         pool,
         Counters([]),
@@ -75,12 +75,12 @@ def sampler(pool, *, every_s=0.0):
         clock=DatabaseClock(),
         every_s=lambda: every_s,
         rng=random.Random(1),
-        incidents=make_tracker(pool),
+        incidents=make_tracker(pool, **sections),
     )
 
 
-async def sample(pool, times=3):
-    one = sampler(pool)
+async def sample(pool, times=3, **sections):
+    one = sampler(pool, **sections)
     for _ in range(times):
         await one.step()
 
@@ -111,6 +111,22 @@ async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connec
     finally:
         await connection.execute("DROP TABLE public.item")
     await sample(pool)
+    expected = [(kind, "table:public.item", "capture_broken") for kind in ("delayed", "recovered")]
+    assert await events(connection) == expected
+
+
+async def test_declared_capture_opens_an_incident_while_its_table_exists_without_it(connection, pool):
+    captures = {"item": {"table": "public.item", "columns": ["id"]}}
+    await prepare(connection, healthy=True)
+    await sample(pool, captures=captures)
+    assert await events(connection) == []
+    await connection.execute("CREATE TABLE public.item (id integer PRIMARY KEY)")
+    try:
+        await sample(pool, captures=captures)
+        await connection.execute("SELECT outbox.capture('public.item', columns => '{id}')")
+        await sample(pool, captures=captures)
+    finally:
+        await connection.execute("DROP TABLE public.item")
     expected = [(kind, "table:public.item", "capture_broken") for kind in ("delayed", "recovered")]
     assert await events(connection) == expected
 

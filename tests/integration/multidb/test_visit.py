@@ -6,7 +6,10 @@ import re
 import pytest
 from psycopg.rows import dict_row
 
+from relay.captures.declared import to_parameter
 from relay.database.statements import CONSTANT_PARAMETERS, SQL
+from relay.model.captures import DeclaredCapture
+from relay.text.table_names import TableName
 
 VISIT = {
     "name": "r",
@@ -16,6 +19,7 @@ VISIT = {
     "endpoints": True,
     "maintenance_every_s": 60.0,
     "sifts": True,
+    "captures": "[]",
 }
 VISIT["findings"] = None
 JOB = "INSERT INTO outbox.job (topic, destination, payload) VALUES ('t', 'shop', '{}')"
@@ -83,6 +87,23 @@ async def test_outdated_gauge_sample_alters_the_change_token(connection):
     assert await read_change_token(connection, maintenance_every_s=3_600.0) != await read_change_token(
         connection, maintenance_every_s=0.0
     )
+
+
+async def test_visit_asks_for_an_incident_check_while_a_table_lacks_its_declared_capture(connection):
+    captures = to_parameter([DeclaredCapture(TableName("public", "item"), "items", None)])
+    results = []
+    async with connection.transaction(force_rollback=True):
+        for change in (
+            "INSERT INTO outbox.destination (name, topics) VALUES ('ops', '{relay.job.*}')",
+            "CREATE TABLE public.item (id integer PRIMARY KEY)",
+            "SELECT outbox.capture('public.item', topic => 'items')",
+        ):
+            await connection.execute(change)
+            [(_, is_due, *_)] = await (
+                await connection.execute(SQL["visit"], VISIT | {"captures": captures})
+            ).fetchall()
+            results.append(is_due)
+    assert results == [False, True, False]
 
 
 def test_change_token_and_full_check_look_for_immediate_work_in_the_same_tables():

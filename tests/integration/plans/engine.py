@@ -65,6 +65,7 @@ VISIT: Parameters = {
     "until_idle": False,
     "maintenance_every_s": 3_600.0,
     "findings": None,
+    "captures": "[]",
 }
 NONE_HELD: Parameters = {**VISIT, "held": [], "held_retries": []}
 ALL_HELD: Parameters = {**VISIT, "held": list(DESTINATIONS), "held_retries": list(DESTINATIONS)}

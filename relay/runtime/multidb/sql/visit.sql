@@ -55,8 +55,11 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                         pg_postmaster_start_time())::text
           END AS change_token,
           coalesce((SELECT i.next_check_at <= now() FROM outbox.incident_state i),
-                   CASE WHEN to_regnamespace('outbox_capture') IS NOT NULL
-                         AND \ir incident_subscribed.sql
+                   CASE WHEN NOT \ir incident_subscribed.sql
+                        THEN false
+                        WHEN \ir any_capture_unapplied.sql
+                        THEN true
+                        WHEN to_regnamespace('outbox_capture') IS NOT NULL
                         THEN \ir any_capture_broken.sql
                         ELSE false
                    END) AS incidents_due,
