@@ -15,10 +15,14 @@ from tests.stress.rollout.load import logged_problems, start_load
 from tests.support import oracle
 from tests.support.installation import Installation, Replica
 from tests.support.next_release import NAME, VERSION, build_next_version
-from tests.support.queries import counts
+from tests.support.queries import counts, until, value
 from tests.support.receiver import Receiver
+from tests.support.waiting import eventually
 
-MANY = 8
+MANY, ORDERS = 8, 50
+BACKLOG = """
+INSERT INTO outbox.job (topic, entity_key, payload) SELECT %s, 'orders:' || n, '{}' FROM generate_series(1, %s) n
+"""
 
 
 @pytest.fixture
@@ -91,6 +95,30 @@ async def test_old_version_refuses_to_run_on_an_incompatible_newer_schema(
         await producing.goes_on()
     await stop(shop.replicas)
     await all_done_in_order(shop, receiver, len(producing.committed))
+
+
+async def test_backlog_of_a_removed_topic_is_delivered_in_order_after_a_redrive(
+    shop: Installation, receiver: Receiver
+) -> None:
+    async def deploy(*topics: str) -> list[Replica]:
+        shop.configure({"shop": {"url": receiver.url(), "topics": topics, "max_in_flight": 8}})
+        await shop.succeed("sync")
+        return [await shop.start(f"{len(topics)}-topics-{number}") for number in range(2)]
+
+    async with await psycopg.AsyncConnection.connect(shop.dsn, autocommit=True) as connection:
+        for topic in ("order.created", "order.paid", "order.created"):
+            await connection.execute(BACKLOG, [topic, ORDERS])
+        without_topic = await deploy("order.paid")
+        await until(connection, "SELECT count(*) = %s FROM outbox.parked_job", ORDERS)
+        are_dead = "SELECT count(*) = %s FROM outbox.job WHERE status = 'dead'"
+        await eventually(lambda: value(connection, are_dead, ORDERS), "the topic to be abandoned", within_s=120)
+        assert receiver.arrivals == []
+        await deploy("order.created", "order.paid")
+        await stop(without_topic)
+        await shop.succeed("dead", "redrive", "--destination", "shop", "--yes")
+        await until(connection, "SELECT bool_and(status = 'done') FROM outbox.job")
+    requests = oracle.from_arrivals(receiver.arrivals)
+    assert (len(requests), oracle.find_violations(requests), oracle.duplicates(requests)) == (3 * ORDERS, [], [])
 
 
 async def test_scaling_from_1_to_8_replicas_and_back_delivers_each_job_once_in_order(
