@@ -166,5 +166,5 @@ requirements: $(UV) ## regenerate the pinned files in requirements/ (UPGRADE=1 u
 	$(COMPILE) $(if $(UPGRADE),--upgrade) pyproject.toml --all-extras --group dev -o requirements/dev.txt
 	$(COMPILE) pyproject.toml --extra demo --group build -c requirements/dev.txt -o requirements/demo.txt
 	$(COMPILE) pyproject.toml --extra ed25519 --extra endpoints --extra schemas --extra aws --extra google --extra azure -c requirements/dev.txt -o requirements/runtime.txt
-	$(COMPILE) --group pyproject.toml:site -c requirements/dev.txt -o requirements/site.txt
-	$(COMPILE) --group pyproject.toml:peers -c requirements/dev.txt -o benchmarks/peers/requirements.txt
+	$(COMPILE) $(if $(UPGRADE),--upgrade) --group pyproject.toml:site -c requirements/dev.txt -o requirements/site.txt
+	$(COMPILE) $(if $(UPGRADE),--upgrade) --group pyproject.toml:peers -c requirements/dev.txt -o benchmarks/peers/requirements.txt
