@@ -82,6 +82,15 @@ def option_omitted(declared: DeclaredCapture, option: str) -> Advice:
     return Advice(f"dropping {option} from the capture of {declared.table} would {effect}", remedy)
 
 
+def tenant_changed(declared: DeclaredCapture, current: str | None) -> Advice:
+    """The declared capture would choose its customers by another column."""
+    remedy = format_message(
+        "update the configuration, or confirm it by running `{sql}` as the table's owner", sql=owner_sql(None, declared)
+    )
+    change = difference("tenant", current, declared.tenant)
+    return Advice(f"changing {change} would send the rows of {declared.table} to other customers", remedy)
+
+
 def unknown_columns(declared: DeclaredCapture, columns: Sequence[str]) -> Advice:
     """The declared capture names columns that its table lacks."""
     remedy = "write each name as it is stored, with its upper case, or run `relay sync` after the column is added"

@@ -215,6 +215,8 @@ def _find_widening(
     if record.state != "removed" and (omitted := _find_omitted(declared, record)):
         # With returning columns, the file probably predates their removal, and a rollback has to complete.
         return Obstacle("needs_option" if returning else "rejected", messages.option_omitted(declared, omitted))
+    if record.state != "removed" and record.tenant not in {None, declared.tenant}:
+        return Obstacle("needs_option", messages.tenant_changed(declared, record.tenant))
     return Obstacle("needs_option", messages.columns_returning(declared, returning)) if returning else None
 
 

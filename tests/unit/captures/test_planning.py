@@ -64,6 +64,8 @@ CASES = {
     "all after the shape key": ({"columns": None}, {"columns": None, "shape": "key"}, {}, "rejected", "needs_sync"),
     "rollback to all": ({"columns": None}, {"removed_columns": ["email"]}, {}, "needs_option", "needs_sync"),
     "no tenant": ({}, {"tenant": "org"}, {}, "rejected", "needs_sync"),
+    "first tenant": ({"tenant": "org"}, {}, {}, "change", "needs_sync"),
+    "another tenant": ({"tenant": "org"}, {"tenant": "id"}, {}, "needs_option", "needs_sync"),
     "table has another topic": ({}, {"topic": "sales"}, {}, "needs_option", "needs_sync"),
     "topic has another table": ({}, ON_OLD, BARE, "needs_option", "needs_option"),
     "unknown column": ({"changed": ("Status",)}, None, BARE, "missing_column", "missing_column"),
