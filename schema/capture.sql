@@ -922,6 +922,10 @@ BEGIN
     omitted := CASE WHEN columns IS NULL AND earlier ->> 'columns' IS NOT NULL THEN 'columns'
                     WHEN columns IS NULL AND earlier ->> 'shape' = 'key' AND shape <> 'key' THEN 'shape'
                     WHEN tenant IS NULL AND earlier ->> 'tenant' IS NOT NULL THEN 'tenant' END;
+    -- An empty table was not rebuilt but created anew, as when an application replays its migrations from the first.
+    IF omitted IS NOT NULL AND earlier ->> 'state' = 'lost' THEN
+        EXECUTE format('SELECT $1 FROM %s LIMIT 1', tbl) INTO omitted USING omitted;
+    END IF;
     IF omitted IS NOT NULL AND subscribers || outbox.capture_subscribers(topic, false) <> '{}' THEN
         RAISE EXCEPTION 'the capture of % has subscribers, and this call would remove its option % (currently %)',
                         tbl, omitted, earlier -> omitted

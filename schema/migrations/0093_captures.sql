@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      d4774911a9e7
+-- functions:      69f67b69fbe2
 
 -- The upgrade then calls the new outbox.prepare_capture, which records the existing captures.
 CREATE TABLE outbox.capture_record (

@@ -113,11 +113,19 @@ def test_removed_columns(shop: Shop, options: list[str], removed: list[str]) -> 
 
 def test_rebuilt_table_rejects_a_capture_that_omits_its_columns(new_shop: Shop) -> None:
     new_shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}')")
-    run(new_shop, CAPTURE, REBUILD)
+    run(new_shop, "INSERT INTO orders (id) VALUES (1)", CAPTURE, REBUILD)
     with pytest.raises(psycopg.errors.InvalidParameterValue, match="would remove its option columns"):
         run(new_shop, "SELECT outbox.capture('orders')")
     run(new_shop, STOP + "SELECT outbox.capture('orders')")
     assert recorded(new_shop, "columns") == {"orders": None}
+
+
+def test_migrations_that_narrow_a_capture_can_be_replayed(new_shop: Shop) -> None:
+    new_shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}')")
+    migrations = "CREATE TABLE orders (id int PRIMARY KEY, status text, secret text)", "SELECT outbox.capture('orders')"
+    for _ in range(2):
+        run(new_shop, "DROP TABLE orders", *migrations, CAPTURE)
+    assert recorded(new_shop) == {"orders": "active"}
 
 
 def test_dropping_the_schema_removes_every_capture_for_good(new_shop: Shop) -> None:
