@@ -18,8 +18,17 @@ const idFields = () => [...main.querySelectorAll("input[name=form_id]")];
 if (performance.getEntriesByType("navigation")[0]?.type === "back_forward") {
   for (const [index, field] of idFields().entries()) field.value = history.state?.formIds?.[index] ?? field.value;
 }
-addEventListener("submit", ({ target }) => {
-  if (!target.matches("[method=post]")) return;
+
+// The server recognizes a repeat only after the browser has received the first response. Until then, ignore it here.
+let pendingForm = null;
+const endPending = () => (pendingForm = null);
+addEventListener("pageshow", (event) => event.persisted && endPending());
+window.navigation?.addEventListener("navigateerror", endPending); // e.g. the user pressed Stop
+
+addEventListener("submit", (event) => {
+  if (!event.target.matches("[method=post]")) return;
+  if (event.target === pendingForm) return event.preventDefault();
+  if (window.navigation) pendingForm = event.target; // otherwise, Stop would leave the form unusable
   history.replaceState({ ...history.state, formIds: idFields().map((field) => field.value) }, "");
 });
 

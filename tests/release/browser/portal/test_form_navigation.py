@@ -1,5 +1,6 @@
 """Portal forms after Back, Reload or a double click, with the browser's back/forward cache enabled."""
 
+import asyncio
 import contextlib
 
 import pytest
@@ -14,6 +15,19 @@ from tests.support.web.portal import site
 
 TYPO, CORRECT = "http://127.0.0.1:9/hooks/typo", "http://127.0.0.1:9/hooks/orders"
 NOTE_RESTORING = "addEventListener('pageshow', (event) => event.persisted && (sessionStorage.restored = 'yes'))"
+# Playwright cannot act on a page while it navigates, so the page presses the button again by itself.
+PRESS_TWICE = """(button, stops) => {
+  let count = 0;
+  navigation.addEventListener("navigate", ({ formData }) => {
+    if (!formData) return;
+    sessionStorage.submissions = ++count;
+    if (count === 1) setTimeout(() => {
+      if (stops) stop();
+      setTimeout(() => (button.click(), console.info("pressed twice")));
+    });
+  });
+  setTimeout(() => button.click());
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +99,22 @@ async def test_double_click_and_reload_send_only_one_test_event(caching, acme, r
         await page.reload()
         await expect(page.get_by_role("group", name="Request headers")).to_contain_text(receiver.arrivals[0].key)
     assert len(receiver.arrivals) == 1
+
+
+@pytest.mark.parametrize(("stops", "submissions"), [(False, "1"), (True, "2")])
+async def test_form_is_not_submitted_again_until_its_request_ends(caching, acme, stops, submissions):
+    pressed_twice = asyncio.Event()
+
+    async def hold(route):
+        await pressed_twice.wait()
+        await route.continue_()
+
+    async with opened(caching, acme, f"/endpoints/{await create_endpoint(acme)}") as page:
+        await page.route("**/pause", hold)
+        page.on("console", lambda _: pressed_twice.set())
+        await page.get_by_role("button", name="Pause").evaluate(PRESS_TWICE, stops)
+        await expect(page.get_by_role("button", name="Resume").first).to_be_visible()
+        assert await page.evaluate("sessionStorage.submissions") == submissions
 
 
 async def test_reloading_after_a_bulk_resend_does_not_repeat_the_resend(caching, acme, connection):
