@@ -251,7 +251,7 @@ async def test_bulk_resend_stopped_by_the_quota_offers_a_form_to_continue(acme, 
     async with site(with_policy(acme, resends_per_hour=2)) as portal:
         customer = await portal.enter()
         first = await customer.post(f"/endpoints/{name}/resend", {"since": "1h"})
-        assert "2 events will be sent again. There may be more" in text(first)
+        assert "2 events will be sent again. This endpoint still has 1 failed event, so continue" in text(first)
         assert await rows(connection, "SELECT id FROM outbox.job WHERE status = 'dead'") == [(ids[2],)]
         await connection.execute("DELETE FROM outbox.tenant_allowance")
         after = re.search(r'name="after" value="([^"]+)"', first.text)[1]
