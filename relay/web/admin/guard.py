@@ -114,7 +114,10 @@ class Guard:
             async with self._use_database(request):
                 if submission:
                     await self._start(submission)
-                return await handler(request, session)
+                response = await handler(request, session)
+            if submission:
+                submission.handler_returned(response.status_code)
+            return response
 
         return self._handle_errors(guarded)
 

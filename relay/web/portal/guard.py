@@ -199,11 +199,14 @@ class Guard:
                 raise HTTPException(403, "This form is out of date. Reload the page, then try again.")
             submission.stage = "started"
         try:
-            return await _call_handler(page, portal_request)
+            response = await _call_handler(page, portal_request)
         finally:
             # Wake the database even after an error, because part of the change may have been committed.
             if self._wake and page.method == "POST":
                 self._wake(target.database)
+        if submission:
+            submission.handler_returned(response.status_code)
+        return response
 
     def session_ended(self, request: Request, return_url: str | None = None) -> Response:
         """Responds to a request without a valid session, by redirecting or linking back to the application.

@@ -19,6 +19,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Literal
 
+from relay.web.ui.rejected_form import REJECTION_STATUSES
+
 #: The hidden field with the CSRF token.
 FORM_TOKEN = "form_token"  # noqa: S105 - a field name, not a secret
 #: The hidden field that distinguishes a form from the same form on a page that was opened earlier or later.
@@ -42,8 +44,9 @@ _FORM_ID = re.compile("[0-9a-f]{16}")
 _ENTRY = re.compile("[0-9a-f]{24}")
 
 #: `not_started`: the handler was not called. `repeated` and `too_old`: it was not called, because the form was or may
-#: have been submitted before. `started`: it was called, so an error may have followed a change.
-Stage = Literal["not_started", "repeated", "too_old", "started"]
+#: have been submitted before. `started`: it was called, so an error may have followed a change. `rejected`: it changed
+#: nothing, and responded with the form or a question.
+Stage = Literal["not_started", "repeated", "too_old", "started", "rejected"]
 
 
 def new_form_id() -> str:
@@ -78,6 +81,11 @@ class Submission:
         return self.stage in {"repeated", "too_old"}
 
     @property
+    def failed_before(self) -> bool:
+        """Whether this repeats a submission that ended with an error page."""
+        return self._entry(had_result=False) in self._earlier_entries()
+
+    @property
     def typed(self) -> dict[str, str]:
         """The user's input, by field name."""
         values = {name: ", ".join(value for key, value in self.fields if key == name) for name in FIELD_LABELS}
@@ -95,6 +103,11 @@ class Submission:
         """
         form_id = dict(self.fields).get(FORM_ID, "") if self.stage == "not_started" else new_form_id()
         return [(FORM_TOKEN, form_token), (FORM_ID, form_id), *self._input()]
+
+    def handler_returned(self, status: int) -> None:
+        """Notes the status of the handler's response. A rejected form is not used up, so a reload shows it again."""
+        if status in REJECTION_STATUSES:
+            self.stage = "rejected"
 
     def updated_cookie(self, status: int) -> str | None:
         """Returns the value of SUBMITTED_COOKIE for a response with this status, or None if it does not change.

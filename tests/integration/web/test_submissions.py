@@ -19,6 +19,7 @@ from relay.web.admin.access import ProxyAuth
 from relay.web.admin.app import mount
 from relay.web.admin.guard import COOKIE
 from relay.web.admin.multidb.services import DatabaseServices
+from relay.web.ui.rejected_form import REJECTION_STATUSES
 from relay.web.ui.submission import FIELD_LABELS, FORM_ID, FORM_TOKEN, MAX_REMEMBERED, new_form_id
 from tests.integration.web.audit import count_audit_entries
 from tests.support.endpoints.policy import POLICY
@@ -61,7 +62,13 @@ async def assert_reload_is_harmless(browser: httpx.AsyncClient, path: str) -> No
     fields = await filled_in(browser)
     first = await browser.post(path, data=fields)
     assert REPEATED not in first.text, path
-    assert first.status_code == 303 or REPEATED in (await browser.post(path, data=fields)).text, path
+    if first.status_code != 303:
+        second = await browser.post(path, data=fields)
+        assert REPEATED in second.text or second.status_code == first.status_code in REJECTION_STATUSES, path
+
+
+def cookies_after(customer: portal.Customer, response: httpx.Response) -> str:
+    return f"{portal.COOKIE}={customer.token}; {response.headers.get('set-cookie', '').partition(';')[0]}".rstrip()
 
 
 @pytest.fixture(scope="module")
@@ -142,9 +149,9 @@ async def test_no_portal_form_is_repeated(forms: PortalForms) -> None:
         first = await forms.customer.post(path, fields)
         if first.status_code == 303:
             continue
-        cookies = f"{portal.COOKIE}={forms.customer.token}; {first.headers['set-cookie'].partition(';')[0]}"
         assert REPEATED not in first.text, path
-        assert REPEATED in (await forms.customer.post(path, fields, Cookie=cookies)).text, path
+        second = await forms.customer.post(path, fields, Cookie=cookies_after(forms.customer, first))
+        assert REPEATED in second.text or second.status_code == first.status_code in REJECTION_STATUSES, path
 
 
 @pytest.mark.usefixtures("seeded")
@@ -175,6 +182,26 @@ async def test_corrected_form_is_a_new_submission(admin: httpx.AsyncClient) -> N
     fields = await filled_in(admin)
     assert (await admin.post(PAUSE, data={**fields, "for": "soon"})).status_code == 400
     assert (await admin.post(PAUSE, data={**fields, "for": "2h"})).status_code == 303
+
+
+@pytest.mark.usefixtures("seeded")
+async def test_reload_shows_a_rejected_dashboard_form_again(admin: httpx.AsyncClient) -> None:
+    fields = {**await filled_in(admin), "for": "soon"}
+    await admin.post(PAUSE, data=fields)
+    assert "is not a duration" in (await admin.post(PAUSE, data=fields)).text
+
+
+async def test_reload_shows_a_rejected_portal_form_again(forms: PortalForms) -> None:
+    fields = {FORM_ID: new_form_id(), "url": "ftp://example.test", "topics": "*"}
+    first = await forms.customer.post("/endpoints/new", fields)
+    second = await forms.customer.post("/endpoints/new", fields, Cookie=cookies_after(forms.customer, first))
+    assert "Correct the highlighted field" in second.text
+
+
+async def test_reload_of_an_error_page_says_that_the_form_failed(admin: httpx.AsyncClient) -> None:
+    fields = await filled_in(admin)
+    await admin.post("/admin/jobs/1/cancel", data=fields)
+    assert "That attempt ended with an error" in (await admin.post("/admin/jobs/1/cancel", data=fields)).text
 
 
 async def test_reload_after_the_session_has_ended_does_not_claim_that_nothing_was_saved(
