@@ -111,7 +111,7 @@ def _status(destinations: int) -> Sequence[tuple[str, Mapping[str, object]]]:
         "late_ids": [],
         "show": MAX_LANES_SHOWN,
         "cap": cap,
-        "retired": True,
+        "detailed": True,
     }
     status = {"cap": cap, "running": True, "left_out": None, "large": []}
     last = ("last_deliveries", {"destinations": names})

@@ -305,7 +305,7 @@ async def _job_gauges(
         **lanes_parameters(names, listing, MAX_LANES, count),
         "show": None,
         "cap": BLOCKED_JOBS_CAP,
-        "retired": False,
+        "detailed": False,
     }
     lanes = [row.into(WaitingLane) for row in await transaction.fetch("lanes", parameters)]
     [(unrouted,)] = await transaction.fetch("unrouted", {"cap": max_jobs})

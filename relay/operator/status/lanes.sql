@@ -1,6 +1,6 @@
 -- Returns the lanes that have waited longest. A lane is one entity's jobs for one destination, and its holder is the
 -- job that the rest of the lane waits for. Each row has the holder, the reason it is unfinished (`why`), and the number
--- of jobs behind it, up to `cap`. The reason `retired` is reported only if the `retired` parameter is true.
+-- of jobs behind it, up to `cap`. The reasons `retired` and `unlisted` are reported only if `detailed` is true.
 --
 -- Candidate lanes come from three sources:
 --
@@ -18,7 +18,7 @@
 --
 -- locks   none.
 -- index   job_lane, one lookup per lane; job_standing; job_running for holders that run out of order; job_pkey;
---         destination_pkey.
+--         destination_pkey; parked_job_pkey.
 -- order   the holder's age, oldest first.
 WITH RECURSIVE step AS (
     SELECT 1 AS number, n.destination, n.entity_key, n.id, n.relay_sequence
@@ -101,7 +101,8 @@ candidate AS MATERIALIZED (
                     LIMIT 1) AS followed
            ) l
      CROSS JOIN LATERAL (
-           SELECT j.id, j.status, j.attempts, j.run_at, coalesce(j.scheduled_at, j.created_at) AS since
+           SELECT j.id, j.status, j.attempts, j.run_at, j.topic, j.claims,
+                  coalesce(j.scheduled_at, j.created_at) AS since
              FROM outbox.job j
             WHERE j.id = l.holder_id
             LIMIT 1
@@ -119,8 +120,9 @@ SELECT w.destination, w.entity_key, w.id AS holder,
             WHEN w.status = 'running' THEN 'running'
             -- Takes precedence over the reasons below, because a retired destination's jobs are sent only by a replica
             -- that is still configured with that destination.
-            WHEN %(retired)s::boolean AND d.retired_at IS NOT NULL THEN 'retired'
+            WHEN %(detailed)s::boolean AND d.retired_at IS NOT NULL THEN 'retired'
             WHEN d.paused_at IS NOT NULL THEN 'paused'
+            WHEN %(detailed)s::boolean AND (SELECT \ir job_is_parked.sql FROM (SELECT w.*) k) THEN 'unlisted'
             WHEN w.run_at > now() AND w.attempts > 0 THEN 'backoff'
             WHEN w.run_at > now() THEN 'scheduled'
             ELSE 'due' END AS why,

@@ -153,9 +153,9 @@ class WaitingLane:
     """A stalled or queued lane (one entity's jobs for one destination).
 
     `holder` is the id of the job that the rest of the lane waits for. A lane is listed if its holder is a dead letter
-    or has jobs behind it. `why` is the reason that the holder is unfinished: dead, running, retired, paused, backoff,
-    scheduled or due. `behind` is the number of jobs behind the holder, and is a lower bound if it equals the status's
-    `cap`.
+    or has jobs behind it. `why` is the reason that the holder is unfinished: dead, running, retired, paused, unlisted
+    (no replica lists its topic), backoff, scheduled or due. `behind` is the number of jobs behind the holder, and is a
+    lower bound if it equals the status's `cap`.
     """
 
     destination: str
@@ -306,7 +306,7 @@ async def load_status_and_count(
         progress=progress,
     )
     parameters = lanes_parameters([destination.name for destination in destinations], listing, MAX_LANES_SCANNED, count)
-    [lanes] = await database.transact(("lanes", {**parameters, "show": MAX_LANES_SHOWN, "cap": cap, "retired": True}))
+    [lanes] = await database.transact(("lanes", {**parameters, "show": MAX_LANES_SHOWN, "cap": cap, "detailed": True}))
     return replace(_uncap_snapshot(snapshot, count), lanes=[row.into(WaitingLane) for row in lanes]), count
 
 

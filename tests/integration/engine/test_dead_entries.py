@@ -103,7 +103,7 @@ def test_statements_that_resume_from_a_watermark_skip_the_dead_index_entries(hel
                 "late_ids": [],
                 "show": 9,
                 "cap": 9,
-                "retired": True,
+                "detailed": True,
             },
         }
         pages = {name: buffers(held_back.explain(name, each, mode, analyze=True)) for name, each in statements.items()}

@@ -315,7 +315,7 @@ CASES = {
     # This statement runs interactively, and its plan depends on ANALYZE's random sample. Measured costs range from 300
     # to 1,100 pages.
     "status": given("status", {"cap": 10, "running": True, "left_out": None, "large": []}, extra=2_000),
-    "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "retired": True}, extra=100),
+    "lanes": given("lanes", {**LANES, "show": 10, "cap": 10, "detailed": True}, extra=100),
     "unrouted": given("unrouted", {"cap": 10}),
     "finding_jobs": given("finding_jobs", {**NAMED, "running": True}, extra=400),
     "finding_topics": given("finding_topics", {"destinations": ["backoff"], "min_retries": 3}, extra=400),
@@ -408,7 +408,7 @@ CASES = {
     "check_expiry": given("check_expiry", {"batch_size": 64}, extra=WRITES),
     "payloads": Case("payloads", lambda planner: {**one_of_each(planner), "max_bytes": 1 << 20}),
     "sample": given("sample", {}),
-    "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "retired": False}, extra=100),
+    "sampled lanes": given("lanes", {**LANES, "show": None, "cap": 2, "detailed": False}, extra=100),
     "watermark_epoch": given("watermark_epoch", {}),
     "first_pending": given("first_pending", {"served": list(DESTINATIONS), "since_s": 0.0, **EARLIER}, extra=120),
     "unfinished": Case(

@@ -44,7 +44,7 @@ def statements(destinations: Sequence[str]) -> dict[str, dict[str, object]]:
             "late_ids": [],
             "show": None,
             "cap": gauges.BLOCKED_JOBS_CAP,
-            "retired": False,
+            "detailed": False,
         },
         "unrouted": {"cap": gauges.COUNT_CAP},
         "vacuum": {},

@@ -198,6 +198,8 @@ async def test_status_shows_parked_jobs_before_they_are_a_finding(installation, 
     output = (await installation.command("status", "crm")).output
     assert "topic unlisted, jobs are waiting for a replica that lists the topic b" in output
     assert "stuck until a replica lists the topic" in output
+    lanes = json.loads((await installation.command("status", "--json")).output)["lanes"]
+    assert [lane["why"] for lane in lanes] == ["unlisted"]
     assert re.search(r"retrying\W+0\n", output, re.IGNORECASE), output
 
 
