@@ -18,7 +18,7 @@ NOT_RUN = {
 }
 #: These options do not filter jobs.
 NEUTRAL = {
-    *("--inherit", "--drop-topic"),
+    *("--inherit", "--drop-topic", "--drop-capture", "--restore-column", "--offline"),
     *("--config", "--database", "--json", "--by", "--why", "--yes", "--dry-run", "--rate", "--skip-unreachable"),
     *("--sql", "--after", "--roles", "--fail-on-findings", "--time-limit", "--for", "--once", "--user", "--column"),
     *("--changed", "--shape", "--as-text", "--backlog", "--description", "--header", "--no-headers", "--secret"),
@@ -214,7 +214,8 @@ CHANGES = [
     Case("command", "sync", STEPS, "merge", script=_add_archive),
     Case("command", "backfill archive --from search --force", STEPS, "merge", code=130, interrupted_in="merge_copy"),
     *_lines(STEPS, "backfill archive --abort", "backfill archive --from search", story="merge"),
-    Case("command", "sync --retire billing", STEPS, "routing", script=_remove_billing),
+    Case("command", "sync --retire billing --dry-run", STEPS, "routing", script=_remove_billing),
+    *_lines(STEPS, "sync --retire billing", story="routing"),
     Case("command", "route", STEPS, "routing", script=_subscribe_to_all),
     Case(
         "command",
@@ -222,7 +223,7 @@ CHANGES = [
         story="capture",
         script=_create_table,
     ),
-    *_lines(BOUNDED, "capture list", "capture example public.sale", story="capture"),
+    *_lines(BOUNDED, "capture list", "capture export", "capture example public.sale", story="capture"),
     *_lines(
         STEPS,
         "capture snapshot public.sale --all --dry-run",
