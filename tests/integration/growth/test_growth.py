@@ -5,7 +5,8 @@ comparison.py defines the limits. The cases are in commands.py, routes.py, repli
 new batch size or row limit to caps.py, or the statement's cost will appear to grow.
 
 Use `-k 'command and cancel'` to run some of the cases. `--length full` tries more filter values, on datasets that are
-ten times as large. The nightly stage `growth-14` repeats the cases on PostgreSQL 14.
+ten times as large. The cases take minutes, so they run in the nightly stage `functional` and in `make release-check`,
+and `growth-14` repeats them on PostgreSQL 14. CI checks that every command, route and filter has a case.
 """
 
 import os
@@ -26,6 +27,7 @@ SHORT_CASES = select_cases(Length("short"))
 pytestmark = pytest.mark.timeout(1_800)
 
 
+@pytest.mark.long
 def test_query_cost_stays_within_its_limit_on_a_ten_times_larger_outbox(runs, case):
     found = [each for each in find_growth(case, *runs.of(case)) if not known_issues.find_known_issue(case, each)]
     if found and case.whole is GrowthLimit.LOOPS:
@@ -38,6 +40,7 @@ def test_query_cost_stays_within_its_limit_on_a_ten_times_larger_outbox(runs, ca
 
 
 @pytest.mark.skipif("RELAY_TEST_POSTGRES" in os.environ, reason="index depths differ in other major versions")
+@pytest.mark.long
 def test_every_known_growth_issue_still_reproduces(runs):
     shown = {
         known_issues.find_known_issue(case, each)
@@ -48,6 +51,7 @@ def test_every_known_growth_issue_still_reproduces(runs):
     assert set(known_issues.KNOWN_ISSUES) - shown == set()
 
 
+@pytest.mark.long
 def test_every_statement_on_job_tables_is_measured_or_exempt(runs):
     ran = {name for _, small, large in runs.completed() for name in statements_in(small) & statements_in(large)}
     not_run = [
@@ -59,6 +63,7 @@ def test_every_statement_on_job_tables_is_measured_or_exempt(runs):
     assert set(statements.NOT_RUN) == set(map(statements.find_exemption, not_run))
 
 
+@pytest.mark.long
 def test_every_replica_loop_is_measured_or_exempt(runs):
     ran = {each.loop for case in replicas.CASES for each in runs.of(case)[1][0]}
 

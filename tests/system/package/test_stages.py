@@ -154,13 +154,13 @@ def planned_stages(folder: Path, target: str) -> dict[str, str]:
 
 def test_release_check_runs_its_stages_and_those_that_assert_on_timing_run_alone(tmp_path: Path) -> None:
     alone = ["packages", "install", "chaos", "faults", "failover", "rollout"]
-    shared = ["upgrades", "interleavings", "functional", "matrix", "pooled", "crashes", "cluster", "chart"]
+    shared = ["upgrades", "interleavings", "functional", "matrix", "pooled", "crashes", "model-check", "cluster", "chart"]
     assert planned_stages(tmp_path, "release-check") == dict.fromkeys(alone, "alone") | dict.fromkeys(shared, "shared")
 
 
 def test_nightly_runs_every_stage_that_has_a_short_form(tmp_path: Path) -> None:
     defined = set(re.findall(r"^ *stage (\S+)", text(".ci/nightly"), re.MULTILINE))
-    assert defined - planned_stages(tmp_path, "nightly").keys() == {"model-check", "incident", "benchmarks"}
+    assert defined - planned_stages(tmp_path, "nightly").keys() == {"incident", "benchmarks"}
 
 
 @pytest.mark.parametrize("script", [".ci/nightly", "tools/pooled.sh"])
