@@ -111,7 +111,7 @@ class CaptureApplier:
             return step.blocked("rejected", Advice(str(error).removesuffix("."), "then run `relay sync` again", "; "))
 
     async def _run(self, owner: Database, step: Step) -> Step:
-        # A replica keeps retrying, so its attempts are short. Those of `relay sync` last long enough to end autovacuum.
+        # A replica keeps retrying, so its attempts are short. `relay sync` waits long enough to cancel autovacuum.
         async with owner.transaction(wait_for_locks=not self._request.adds_only) as transaction:
             for table, is_exclusive in step.locks.items():
                 await transaction.fetch("capture_lock_target", {**asdict(table), "is_exclusive": is_exclusive})

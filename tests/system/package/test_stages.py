@@ -154,7 +154,17 @@ def planned_stages(folder: Path, target: str) -> dict[str, str]:
 
 def test_release_check_runs_its_stages_and_those_that_assert_on_timing_run_alone(tmp_path: Path) -> None:
     alone = ["packages", "install", "chaos", "faults", "failover", "rollout"]
-    shared = ["upgrades", "interleavings", "functional", "matrix", "pooled", "crashes", "model-check", "cluster", "chart"]
+    shared = [
+        "upgrades",
+        "interleavings",
+        "functional",
+        "matrix",
+        "pooled",
+        "crashes",
+        "model-check",
+        "cluster",
+        "chart",
+    ]
     assert planned_stages(tmp_path, "release-check") == dict.fromkeys(alone, "alone") | dict.fromkeys(shared, "shared")
 
 

@@ -58,7 +58,7 @@ def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
         return f"use {format_path(prefix)}"
     if rest[0] in table.columns:
         return _column_correction(path, prefix, rest, table)
-    if not table.is_inspected:  # the name may be that of a column that the capture omits
+    if not table.is_inspected:  # the name may refer to a column that the capture omits
         return None
     # A similar name is only a guess, and can even mean the opposite, as in `is_published` and `is_unpublished`.
     similar = difflib.get_close_matches(str(rest[0]), _sent_columns(table), n=1, cutoff=0.75)
