@@ -1,0 +1,6 @@
+-- Makes the validation of updated jobs cheaper.
+--
+-- why:            PostgreSQL parsed the trigger's long WHEN clause again for every claim and settle
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job, briefly
+-- old replicas:   may run
+-- transaction:    one

@@ -1,0 +1,7 @@
+-- Adds query captures, which keep a document that spans several tables in sync.
+--
+-- why:            triggers that join tables leave stale documents under concurrent writes
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
+-- old replicas:   may run
+-- transaction:    one
+-- functions:      69f67b69fbe2
