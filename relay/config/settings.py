@@ -132,7 +132,8 @@ class Settings(BaseSettings):
 
     def declared_captures(self) -> tuple[DeclaredCapture, ...]:
         """Returns the captures of the `captures` section, in the order of the file."""
-        return tuple(section.resolve(topic) for topic, section in self.captures.items())
+        declared = (section.resolve(topic) for topic, section in self.captures.items())
+        return tuple(each for each in declared if isinstance(each, DeclaredCapture))
 
     def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
         """Loads each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.

@@ -75,7 +75,9 @@ def _unexpanded_variables(settings: Settings) -> Iterator[str]:
 
 
 def _leaf_values(value: object, path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
-    """Yields each leaf value with its key path. Skips `endpoints.topics`, which contains free-form text."""
+    """Yields each leaf value with its key path. Skips `endpoints.topics` and captures' queries, which are free-form."""
+    if path[::2] == ("captures", "query"):
+        return
     value = vars(value) if isinstance(value, BaseModel) else value
     if not isinstance(value, dict | tuple):
         yield path, value

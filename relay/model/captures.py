@@ -1,10 +1,11 @@
 """Values for change data capture. A *capture* is a set of triggers that insert a job for each row change in a table."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Literal
 
-from relay.text.table_names import TableName
+from relay.text.table_names import ColumnName, TableName
 
 #: The destination of jobs for captured rows with an unusable key or tenant. No replica delivers to it. The name must
 #: match schema/capture.sql.
@@ -49,6 +50,30 @@ class DeclaredCapture:
     tenant: str | None = None
     shape: str = "change"
     as_text: tuple[str, ...] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """Leads from a changed row to its documents: `column` equals the column `to`, or else contains a document's key."""
+
+    column: str
+    to: ColumnName | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredQuery:
+    """A query capture, as the `captures` section declares it. Each row of the query's result is a *document*.
+
+    `sources` are the tables whose changes can change a document. The query may also read the tables in `ignored`.
+    """
+
+    topic: str
+    query: str
+    key: str
+    sources: Mapping[TableName, tuple[Link, ...]]
+    tenant: str | None = None
+    as_text: tuple[str, ...] | None = None
+    ignored: tuple[TableName, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from typing import Self
 
 _IDENTIFIER = r'"(?:[^"\0]|"")+"|[A-Za-z_\x80-\U0010ffff][A-Za-z0-9_$\x80-\U0010ffff]*'
 _TABLE = re.compile(rf"(?:({_IDENTIFIER})\.)?({_IDENTIFIER})")
+_COLUMN = re.compile(rf"(?P<table>{_TABLE.pattern})\.(?P<column>{_IDENTIFIER})")
 #: PostgreSQL truncates longer names.
 MAX_NAME_BYTES = 63
 
@@ -26,6 +27,25 @@ class TableName:
 
     def __str__(self) -> str:
         return f"{_quote(self.schema)}.{_quote(self.name)}"
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class ColumnName:
+    """A column of a table."""
+
+    table: TableName
+    name: str
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parses TABLE.COLUMN. As everywhere in the configuration, a column keeps its case. Raises ValueError."""
+        if not (match := _COLUMN.fullmatch(text)):
+            raise ValueError("expected a table and its column, such as issue.repo_id")
+        column = match["column"]
+        return cls(TableName.parse(match["table"]), _unquote(column) if column.startswith('"') else column)
+
+    def __str__(self) -> str:
+        return f"{self.table}.{_quote(self.name)}"
 
 
 def _unquote(identifier: str) -> str:

@@ -8,6 +8,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from relay.config.captures import KEYS_BY_KIND
 from relay.rules.matching.filter_syntax import OPERATORS
 from relay.text.durations import DURATION_PATTERN
 from tests.support.chart.helm import CHART
@@ -44,6 +45,7 @@ _KINDS: Mapping[str, Schema] = {
     "JSON with fields": {"type": ["object", "array", "string", "number", "boolean"]},
     "filter": {"anyOf": [{"$ref": "#/definitions/filter"}, {"type": "null"}]},
     "list of columns, `all`": {"anyOf": [{"const": "all"}, {"type": "array", "minItems": 1, "items": _TEXT}]},
+    "column, link, list of them": {"type": ["string", "object", "array"]},
     "response check": {"type": ["object", "null"]},
     "any, public, list of networks": {
         "anyOf": [{"enum": ["any", "public"]}, {"type": "array", "minItems": 1, "items": _TEXT}]
@@ -172,7 +174,7 @@ def _converted(schema: Schema, levels: Schema, path: tuple[str, ...]) -> Schema:
     if isinstance(schema.get("additionalProperties"), dict):
         kept["additionalProperties"] = _converted(schema["additionalProperties"], levels, path)
     if path == ("captures",):
-        kept["additionalProperties"]["required"] = levels["CaptureSettings"]["required"]
+        kept["additionalProperties"]["anyOf"] = [{"required": list(keys)} for keys, _ in KEYS_BY_KIND.values()]
     return kept
 
 

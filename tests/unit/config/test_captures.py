@@ -56,6 +56,22 @@ def test_a_table_name_is_read_as_in_sql(text, schema, name):
         (f"a: {{table: {'t' * 64}, columns: all}}", "at most 63 bytes"),
         ("relay.a: {table: t, columns: all}", 'whose first word is not "relay"'),
         ("a: {table: t, columns: all}, b: {table: public.T, columns: all}", "captures.a has this table too"),
+        ("a: {columns: all}", "captures.a.table: not set"),
+        ("a: {table: t, columns: all, key: id}", "captures.a.key: applies only to a query capture"),
+        ("a: {query: SELECT, sources: {t: id}}", "captures.a.key: not set"),
+        ("a: {query: SELECT, key: id, sources: {t: id}, shape: row}", "shape: applies only to a table capture"),
+        ("a: {query: SELECT; SELECT, key: id, sources: {t: id}}", "expected exactly one SELECT"),
+        ("a: {query: SELECT /* /* */, key: id, sources: {t: id}}", "without its closing */"),
+        ("a: {query: SELECT, key: id, sources: {}}", "captures.a.sources: is empty"),
+        ("a: {query: SELECT, key: id, sources: {t: []}}", "captures.a.sources.t: expected the column"),
+        ("a: {query: SELECT, key: id, sources: {t: {id: id}}}", "expected a table and its column"),
+        ("a: {query: SELECT, key: id, sources: {t: id, T: id}}", "is the same table as captures.a.sources.T"),
+        ("a: {query: SELECT, key: id, sources: {t: id}, ignored: [t]}", "is also in captures.a.ignored"),
+        (
+            "a: {query: SELECT, key: id, sources: {t: [id, {id: u.id}]}}",
+            "public.u, but it is not in captures.a.sources",
+        ),
+        ("a: {query: SELECT, key: id, sources: {t: id, u: {id: u.up}}}", "none of its links leads to the key"),
     ],
 )
 def test_an_invalid_capture_is_rejected(refused, captures, error):
