@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.configuration import database_settings
 from tests.support.installation import Installation
+from tests.support.proxies.counting import CountingProxy
 from tests.support.repository import ROOT
 from tests.support.schema.rows import connected
 
@@ -60,7 +61,8 @@ async def test_database_keeps_plain_keys_if_a_replica_served_it_before_the_migra
     dsns = several("north")
     configure(installation, receiver, dsns)
     async with connected(dsns["north"]) as connection:
-        await connection.execute("DROP TABLE outbox.membership, outbox.shared_pause")
+        # The migration also creates outbox.shared_pause, but without the columns that were added later.
+        await connection.execute("DROP TABLE outbox.membership; ALTER TABLE outbox.shared_pause SET SCHEMA public")
         await connection.execute("INSERT INTO outbox.destination (name) VALUES ('shop')")
         await connection.execute(
             "INSERT INTO outbox.replica (name, version, started_at, destinations) VALUES ('r', '1', now(), '{shop}')"
@@ -69,6 +71,7 @@ async def test_database_keeps_plain_keys_if_a_replica_served_it_before_the_migra
             "VALUES ('r', '1', 3600, '{shop}', false)"
         )
         await connection.execute((ROOT / "schema/migrations/0089_membership.sql").read_bytes())
+        await connection.execute("DROP TABLE outbox.shared_pause; ALTER TABLE public.shared_pause SET SCHEMA outbox")
         await connection.execute("DELETE FROM outbox.replica")
     await insert(dsns["north"], "paid")
     await installation.succeed(*RUN)
@@ -89,6 +92,21 @@ async def test_database_that_is_added_later_adopts_a_pause_of_all_databases(
     await installation.succeed("resume", "shop")
     await installation.succeed(*RUN)
     assert len(receiver.arrivals) == 1
+
+
+async def test_new_databases_that_wake_together_share_one_search_for_pauses(
+    installation: Installation, several, receiver, postgres
+) -> None:
+    dsns = several(*(f"new{number}" for number in range(6)))
+    for dsn in dsns.values():
+        await insert(dsn, "paid")
+    async with CountingProxy(postgres.port) as proxy:
+        configure(installation, receiver, {name: proxy.dsn(dsn) for name, dsn in dsns.items()})
+        await installation.succeed(*RUN)
+    assert len(receiver.arrivals) == len(dsns)
+    searches = [link for link in proxy.links if link.count("shared_pauses") and not link.count("visit")]
+    # The first search reads at most all other databases, and each later search reads one that has joined.
+    assert len(searches) <= 2 * (len(dsns) - 1)
 
 
 async def test_database_that_joins_during_its_own_shorter_pause_stays_paused_afterward(
