@@ -902,6 +902,9 @@ BEGIN
     ELSIF other IS NOT NULL THEN
         RAISE EXCEPTION '% has the topic "%" already', other, topic
             USING ERRCODE = 'duplicate_object', HINT = 'Pass another topic, since the rows of two tables would share lanes.';
+    ELSIF EXISTS (SELECT FROM outbox.query_captures() q WHERE q.name = topic AND q.state <> 'removed') THEN
+        RAISE EXCEPTION 'a query capture has the topic "%" already', topic
+            USING ERRCODE = 'duplicate_object', HINT = 'Remove that capture first, or pass another topic.';
     END IF;
     other := (SELECT f.id
                 FROM (SELECT pg_partition_ancestors(tbl) UNION SELECT p.relid FROM pg_partition_tree(tbl) p) AS f (id)

@@ -144,29 +144,26 @@ $$;
 
 -- Measures the backlog so that a snapshot can apply backpressure. Returns the snapshot's receiver with the most waiting
 -- jobs, and their number, capped at `cap`. Returns no row if the snapshot has no receiver. The count includes jobs of
--- any topic that are due or waiting for a retry, but only at the priority that this session gives the snapshot's jobs.
+-- any topic that are due or waiting for a retry, but only at the priority `level`, which the snapshot's jobs have.
 --
 -- All endpoints count as a single receiver, 'ep.*'. Their retries are excluded, as are paused and failing endpoints, so
 -- that one customer cannot stall the snapshot for everyone.
 --
 -- locks   none.
 -- index   job_due: two ranges for each destination, and one for each endpoint.
-CREATE FUNCTION outbox.snapshot_backlog(tbl regclass, destination text, cap integer)
+CREATE FUNCTION outbox.capture_backlog(topics text[], with_tenant boolean, destination text, level integer, cap integer)
     RETURNS TABLE (receiver text, waiting bigint)
     LANGUAGE plpgsql STABLE
-    SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 AS $$
 DECLARE
-    created text := outbox.snapshot_topic(tbl) || '.created';
     names text[] := CASE
-        WHEN destination IS NULL THEN outbox.subscribers(created)
+        WHEN destination IS NULL THEN ARRAY(SELECT DISTINCT unnest(outbox.subscribers(t.name)) FROM unnest(topics) AS t (name))
         ELSE ARRAY(SELECT d.name FROM outbox.destination d WHERE d.name = destination AND d.retired_at IS NULL)
     END;
-    to_endpoints boolean := destination IS NULL AND outbox.capture_definition(tbl) ->> 'tenant' IS NOT NULL
-                            AND EXISTS (SELECT FROM outbox.topic t WHERE t.name = created AND t.routed);
-    level smallint := outbox.default_priority();
+    to_endpoints boolean := destination IS NULL AND with_tenant
+                            AND EXISTS (SELECT FROM outbox.topic t WHERE t.name = ANY (topics) AND t.routed);
 BEGIN
     RETURN QUERY
     SELECT n.name,
@@ -197,6 +194,21 @@ BEGIN
      WHERE to_endpoints
      ORDER BY 2 DESC, 1
      LIMIT 1;
+END
+$$;
+
+-- Returns outbox.capture_backlog for the snapshot of a captured table, at this session's priority.
+CREATE FUNCTION outbox.snapshot_backlog(tbl regclass, destination text, cap integer)
+    RETURNS TABLE (receiver text, waiting bigint)
+    LANGUAGE plpgsql STABLE
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT * FROM outbox.capture_backlog(ARRAY[outbox.snapshot_topic(tbl) || '.created'],
+                                         outbox.capture_definition(tbl) ->> 'tenant' IS NOT NULL, destination,
+                                         outbox.default_priority(), cap);
 END
 $$;
 

@@ -154,8 +154,8 @@ BEGIN
     END IF;
     -- Only names are matched, because the rest of the text depends on lc_messages. SQL functions appear unqualified.
     GET DIAGNOSTICS callers = PG_CONTEXT;
-    IF callers ~ ('outbox[.](route|write_event|fire_timers|copy_jobs|capture_snapshot)[(]|outbox_capture[.]write[(]'
-                  '|[[:<:]](route_unrouted|copy_missing_jobs|move_jobs)[[:>:]]')
+    IF callers ~ ('outbox[.](route|write_event|fire_timers|copy_jobs|capture_snapshot|send_documents)[(]'
+                  '|outbox_capture[.]write[(]|[[:<:]](route_unrouted|copy_missing_jobs|move_jobs)[[:>:]]')
        OR outbox.strict_level() IS NULL THEN
         RETURN NULL;
     END IF;

@@ -29,6 +29,7 @@ _FUNCTIONS = """
        AND proname !~ '^(prepare_capture|capture_(definition|key|of_type|any_example|truncated_at)|snapshot_.*)$'
        AND proname NOT IN ('capture_successor', 'capture_size_warning', 'capture_subscribers', 'capture_dismiss')
        AND proname NOT IN ('capture_records', 'record_capture', 'forget_capture', 'owns_table')
+       AND proname !~ '(^|_)query(_|$)|^read_documents'
     UNION ALL
     SELECT 'owner', proname, pg_get_function_result(oid), pg_get_function_arguments(oid)
       FROM pg_proc WHERE oid = to_regproc('outbox.set_strict_mode')

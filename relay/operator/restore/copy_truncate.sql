@@ -15,4 +15,4 @@ TRUNCATE outbox.job, outbox.attempt, outbox.delivery, outbox.expiry, outbox.rout
          outbox.last_delivery, outbox.last_success, outbox.response, outbox.orphan_queue, outbox.orphan_scan,
          outbox.pruned_history, outbox.pruned_delivery, outbox.pruned_lane, outbox.routed_copy,
          outbox.redrive, outbox.resend_position, outbox.registration, outbox.backfill_erasure,
-         outbox.changed_position, outbox.lane_start
+         outbox.changed_position, outbox.lane_start, outbox.capture_note, outbox.capture_document, outbox.capture_scan

@@ -14,6 +14,8 @@ routine AS (
     SELECT p.oid, p.prokind, p.proacl, p.proowner
       FROM pg_proc p
      WHERE p.pronamespace IN (to_regnamespace('outbox'), to_regnamespace('outbox_capture'))
+       -- Each query capture generates its own trigger functions.
+       AND p.proname !~ '^note_[0-9a-f]{16}_[0-9a-f]{16}$'
 ),
 relay_role AS (
     SELECT r.oid, r.rolname::text AS name

@@ -18,7 +18,8 @@ WITH relay_table AS (
                          'erasure', 'delivery', 'visit', 'timer', 'last_delivery', 'last_success', 'incident_state', 'response',
                          'orphan_queue', 'orphan_scan', 'service_retention', 'pruned_history', 'pruned_delivery',
                          'sync_state', 'unlisted_topic', 'parked_job', 'routed_copy', 'pruned_lane', 'redrive',
-                         'resend_position', 'registration', 'backfill_erasure', 'changed_position', 'lane_start')
+                         'resend_position', 'registration', 'backfill_erasure', 'changed_position', 'lane_start',
+                         'query_capture', 'capture_note', 'capture_document', 'capture_scan')
 ),
 policy AS (
     SELECT p.polrelid, p.polpermissive, p.polcmd, pg_get_expr(p.polqual, p.polrelid) AS qual,
@@ -57,7 +58,8 @@ SELECT f.kind, f.on_table, f.name, f.stops
                        ('pruned_history', 'table'), ('pruned_delivery', 'table'), ('pruned_lane', 'table'),
                        ('redrive', 'table'), ('resend_position', 'table'), ('registration', 'table'),
                        ('backfill_erasure', 'table'), ('log_deleted_at', 'sequence'),
-                       ('changed_position', 'table'), ('lane_start', 'table'),
+                       ('changed_position', 'table'), ('lane_start', 'table'), ('query_capture', 'table'),
+                       ('capture_note', 'table'), ('capture_document', 'table'), ('capture_scan', 'table'),
                        ('routed_copy', 'table'), ('job_id_stamp', 'sequence')) AS w (name, what)
          WHERE NOT EXISTS (SELECT FROM pg_class c
                             WHERE c.relnamespace = to_regnamespace('outbox') AND c.relname = w.name)
