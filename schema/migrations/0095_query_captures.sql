@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      7112a8eebef3
+-- functions:      3473607f2cd8
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,

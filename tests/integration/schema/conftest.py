@@ -12,6 +12,7 @@ from tests.support.postgres import Postgres
 from tests.support.postgres_versions import binaries
 from tests.support.queries import Connection
 from tests.support.schema.captured import new_shop, shop, shop_dsn  # noqa: F401
+from tests.support.schema.tracker import tracker  # noqa: F401
 
 LOGINS = {"schema_producer": "outbox_producer", "schema_relay": "outbox_relay", "schema_reader": "outbox_reader"}
 
