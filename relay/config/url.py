@@ -3,8 +3,7 @@
 import re
 from urllib.parse import urlsplit
 
-import httpx
-
+from relay.config.url_parts import UrlParts, split_url
 from relay.rules.access.egress import canonical_host, host_error, is_address
 
 _MAX_URL_LENGTH = 65_536  # httpx's limit
@@ -20,7 +19,7 @@ def validate_webhook_url(text: str) -> str:
     url = _parse_url(text)
     if url.scheme not in {"http", "https"}:
         raise ValueError(f"scheme {url.scheme!r} is not supported: write https://…")
-    if not url.raw_host:
+    if not url.host:
         raise ValueError("has no host: write https://HOST/PATH")
     if error := _host_length_error(url):
         raise ValueError(error)
@@ -37,18 +36,17 @@ def validate_wake_url(text: str) -> str:
     """Returns the replicas' base URL, without any trailing `/wake`. Raises ValueError if the URL is invalid."""
     if "?" in validate_webhook_url(text):
         raise ValueError("has a query; write only the address of web.port, such as http://relay:8080")
-    address = httpx.URL(text)
-    path = address.raw_path.decode("ascii").rstrip("/").removesuffix("/wake")
-    return f"{address.scheme}://{address.netloc.decode('ascii')}{path}"
+    address = split_url(text)
+    return address.base + address.path_and_query.rstrip("/").removesuffix("/wake")
 
 
 def validate_trace_url(text: str) -> str:
     """Returns `text` if it is a valid URL template for a trace viewer. Raises ValueError otherwise."""
     advice = "write an address such as https://jaeger.example.com/trace/{trace_id}"
     url = _parse_url(text)
-    if url.scheme not in {"http", "https"} or not url.raw_host:
+    if url.scheme not in {"http", "https"} or not url.host:
         raise ValueError(f"does not begin with http://HOST or https://HOST; {advice}")
-    if url.userinfo:
+    if url.has_userinfo:
         raise ValueError("contains a user or password, which the dashboard would show; remove it")
     if "{trace_id}" not in text:
         raise ValueError(f"has no {{trace_id}}; {advice}")
@@ -66,29 +64,29 @@ def validate_proxy_url(text: str) -> str:
     except ValueError:
         raise ValueError(_NOT_A_PROXY) from None
     unencoded = text.count("@") != urlsplit(text).netloc.count("@")
-    if url.scheme not in {"http", "https"} or not url.raw_host or _host_length_error(url) or unencoded:
+    if url.scheme not in {"http", "https"} or not url.host or _host_length_error(url) or unencoded:
         raise ValueError(_NOT_A_PROXY)
     return text
 
 
 def normalize_url(url: str) -> str:
     """Normalizes a valid URL to the form used in requests: ASCII only, no default port, and a path of at least "/"."""
-    parsed = httpx.URL(url)
-    return f"{parsed.scheme}://{parsed.netloc.decode('ascii')}{parsed.raw_path.decode('ascii')}"
+    parsed = split_url(url)
+    return parsed.base + parsed.path_and_query
 
 
 def host(url: str) -> str:
     """Returns the host of a URL: a name in ASCII, or an address without brackets."""
-    return httpx.URL(url).raw_host.decode("ascii")
+    return split_url(url).host
 
 
 def origin(url: str) -> tuple[str, str, int]:
     """Returns scheme, host and port (RFC 6454), with the scheme's default port if the URL has none."""
-    parsed = httpx.URL(url)
-    return parsed.scheme, parsed.raw_host.decode("ascii"), parsed.port or (443 if parsed.scheme == "https" else 80)
+    parsed = split_url(url)
+    return parsed.scheme, parsed.host, parsed.port or (443 if parsed.scheme == "https" else 80)
 
 
-def _parse_url(text: str, *, any_notation: bool = False) -> httpx.URL:
+def _parse_url(text: str, *, any_notation: bool = False) -> UrlParts:
     """Parses a URL, or raises ValueError. If `any_notation` is true, allows nonstandard IP notations such as `127.1`.
 
     Both `urlsplit` and httpx parse the URL, because only `urlsplit` validates ports and brackets. Control characters
@@ -108,12 +106,11 @@ def _parse_url(text: str, *, any_notation: bool = False) -> httpx.URL:
     if name and not (any_notation and is_address(canonical_host(name))) and (error := host_error(name)):
         raise ValueError(error)
     try:
-        return httpx.URL(text)
-    except httpx.InvalidURL:
+        return split_url(text)
+    except ValueError:
         raise ValueError(_NOT_A_URL if name.isascii() else f"{name} is not a valid host name") from None
 
 
-def _host_length_error(url: httpx.URL) -> str | None:
-    name = url.raw_host.decode("ascii")
-    length = len(name.removesuffix("."))
+def _host_length_error(url: UrlParts) -> str | None:
+    length = len(url.host.removesuffix("."))
     return f"the host has {length} characters; the maximum is {_MAX_HOST_LENGTH}" if length > _MAX_HOST_LENGTH else None

@@ -3,8 +3,10 @@
 A statement can include a shared fragment with `\\ir PART.sql`, like a psql script. Includes can be nested.
 """
 
+import io
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import timedelta
 from pathlib import Path
 
@@ -22,7 +24,19 @@ _FOLDERS = (
     "maintenance", "runtime",
 )  # fmt: skip
 _INCLUDE = re.compile(rb"\\ir (\w+)\.sql")
-_FILES = {file.stem: file.read_bytes() for folder in _FOLDERS for file in (_PACKAGE / folder).rglob("*.sql")}
+
+
+def _read_files() -> Iterator[tuple[str, bytes]]:
+    # Every command reads about 500 files here, which takes twice as long with pathlib.
+    for top in _FOLDERS:
+        for folder, _, names in os.walk(_PACKAGE / top):
+            for name in names:
+                if name.endswith(".sql"):
+                    with io.FileIO(f"{folder}/{name}") as file:
+                        yield name.removesuffix(".sql"), file.readall()
+
+
+_FILES = dict(_read_files())
 
 
 def _expand(name: str) -> bytes:

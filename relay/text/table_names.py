@@ -4,7 +4,9 @@ import re
 from dataclasses import dataclass
 from typing import Self
 
-_IDENTIFIER = r'"(?:[^"\0]|"")+"|[A-Za-z_\x80-\U0010ffff][A-Za-z0-9_$\x80-\U0010ffff]*'
+# Characters outside ASCII count as letters. Compiling a range that lists them would take 20 ms.
+_LETTER = r"[A-Za-z_]|[^\0-\x7f]"
+_IDENTIFIER = rf'"(?:[^"\0]|"")+"|(?:{_LETTER})(?:{_LETTER}|[0-9$])*'
 _TABLE = re.compile(rf"(?:({_IDENTIFIER})\.)?({_IDENTIFIER})")
 _COLUMN = re.compile(rf"(?P<table>{_TABLE.pattern})\.(?P<column>{_IDENTIFIER})")
 #: PostgreSQL truncates longer names.

@@ -1,10 +1,13 @@
 """The sender can send to every URL that the configuration accepts; errors say what to write instead."""
 
+import re
+
 import httpx
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from relay.config.url_parts import split_url
 from relay.errors import ConfigError
 from relay.http.connections import dial
 from relay.rules.access.egress import host_error
@@ -118,3 +121,31 @@ def test_tracing_url_may_contain_a_fragment_or_json(loaded: Load, url: str) -> N
 def test_a_proxy_whose_host_is_unambiguous_is_accepted(loaded: Load, proxy):
     text = "destinations: {a: {url: 'https://a.example', signed: false, proxy: {env: P}}}"
     assert loaded(text, P=proxy).resolved_destinations()[0].proxy == proxy
+
+
+_PIECES = ["a", "B", "0", "1", "255", "256", "01", ".", "..", "-", "_", "~", "%", "%2e", ":", "/", "?", "=", "é", "\n"]
+_TEXT = st.lists(st.sampled_from(_PIECES), max_size=5).map("".join)
+
+
+@settings(max_examples=300)
+@given(
+    st.sampled_from(["http", "https", "HTTP"]),
+    st.sampled_from(["a.example", "a", "10.0.0.1", "10.0.0.256", "10.0.0.01", "A.example", "[::1]"]) | _TEXT,
+    st.sampled_from(["", ":80", ":443", ":8080", ":080", ":"]),
+    st.just("") | _TEXT.map("/{}".format),
+)
+def test_url_is_split_as_the_sender_splits_it(scheme: str, host: str, port: str, path: str) -> None:
+    text = f"{scheme}://{host}{port}{path}"
+    try:
+        url = httpx.URL(text)
+    except httpx.InvalidURL as error:
+        with pytest.raises(ValueError, match=re.escape(str(error))):
+            split_url(text)
+    else:
+        parts = split_url(text)
+        assert (parts.host.encode(), parts.port, parts.path_and_query.encode()) == (
+            url.raw_host,
+            url.port,
+            url.raw_path,
+        )
+        assert parts.base == f"{url.scheme}://{url.netloc.decode()}"
