@@ -1,6 +1,7 @@
 """The `relay` command, also run as `python -m relay`."""
 
 import gc
+import os
 import signal
 import sys
 
@@ -16,6 +17,8 @@ def main() -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED_SIGNALS)
     # The relay may inherit PYTHON_LAZY_IMPORTS=all from an application. Libraries rely on the side effects of imports.
     sys.set_lazy_imports("normal")
+    # Finding pydantic's plugins reads the metadata of every installed package. Any plugin there is the application's.
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     try:
         # Imports and deliveries create no cyclic garbage. Collections at the default threshold would only waste CPU
         # time. runtime/garbage.py bounds other garbage.

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import click
 
+from relay.cli import lazy_imports
 lazy from relay.cli.options import database_option
 
 CONFIG_HELP = "Configuration file. Accepted before or after the command.  [default: $RELAY_CONFIG, ./relay.yaml]"
@@ -17,12 +18,14 @@ class CommandEntry(NamedTuple):
     """Describes a top-level command without importing it.
 
     `import_path` is MODULE:NAME, relative to `relay.cli`. `summary` is the command's line in `relay --help`.
-    `takes_database` is whether the command accepts --database.
+    `takes_database` is whether the command accepts --database. A command that `is_long_running` imports its code at
+    startup, because a later import would block its event loop, and could load files that an upgrade has replaced.
     """
 
     import_path: str
     summary: str
     takes_database: bool = True
+    is_long_running: bool = False
 
 
 SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
@@ -30,7 +33,12 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
         "migrate": CommandEntry("deploy:migrate", "Create or upgrade the database schema."),
         "sync": CommandEntry("sync:sync", "Register the configured destinations and captures."),
         "check": CommandEntry("check:check", "Check the configuration and database for problems."),
-        "run": CommandEntry("serve:run", "Start a relay process (a replica) that delivers jobs.", takes_database=False),
+        "run": CommandEntry(
+            "serve:run",
+            "Start a relay process (a replica) that delivers jobs.",
+            takes_database=False,
+            is_long_running=True,
+        ),
         "status": CommandEntry("observe:status", "Show backlogs, failures and suggested fixes."),
         "job": CommandEntry("job:job", "List, inspect, retry, cancel or erase jobs."),
         "dead": CommandEntry("dead:dead", "Manage failed jobs in the dead-letter queue."),
@@ -38,13 +46,21 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
         "capture": CommandEntry("captures:capture", "Send events when table rows change (change data capture)."),
     },
     "Testing and debugging": {
-        "demo": CommandEntry("demo:demo", "Run a self-contained demo with a temporary database.", takes_database=False),
+        "demo": CommandEntry(
+            "demo:demo",
+            "Run a self-contained demo with a temporary database.",
+            takes_database=False,
+            is_long_running=True,
+        ),
         "listen": CommandEntry(
-            "listen:listen", "Run a local webhook receiver that prints requests.", takes_database=False
+            "listen:listen",
+            "Run a local webhook receiver that prints requests.",
+            takes_database=False,
+            is_long_running=True,
         ),
         "ping": CommandEntry("destination:ping", "Send a signed test request to a destination."),
         "ping-job": CommandEntry("ping_job:ping_job", "Insert a test job and wait for a replica to deliver it."),
-        "tail": CommandEntry("observe:tail", "Stream the results of delivery attempts."),
+        "tail": CommandEntry("observe:tail", "Stream the results of delivery attempts.", is_long_running=True),
         "try-filter": CommandEntry("try_filter:filter_trial", "Test a payload filter against recent jobs."),
         "try-request": CommandEntry("try_request:request_trial", "Preview the HTTP requests for recent jobs."),
     },
@@ -60,7 +76,9 @@ SECTIONS: Mapping[str, Mapping[str, CommandEntry]] = {
     },
     "Customer webhooks": {
         "endpoint": CommandEntry("endpoints:endpoint", "Manage your customers' webhook endpoints."),
-        "portal": CommandEntry("serve:portal", "Serve the self-service customer portal.", takes_database=False),
+        "portal": CommandEntry(
+            "serve:portal", "Serve the self-service customer portal.", takes_database=False, is_long_running=True
+        ),
         "export-topics": CommandEntry(
             "export_topics:export_topics", "Print the topic catalog as an OpenAPI document.", takes_database=False
         ),
@@ -105,6 +123,8 @@ def config_option() -> click.Option:
 
 
 def _load(entry: CommandEntry) -> click.Command:
+    if entry.is_long_running:
+        lazy_imports.disable()
     module, _, name = entry.import_path.partition(":")
     command: click.Command = getattr(importlib.import_module(f"relay.cli.{module}"), name)
     _add_common_options(command, takes_database=entry.takes_database)

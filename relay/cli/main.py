@@ -24,6 +24,7 @@ from typing import NoReturn
 import click
 
 from relay import __version__
+from relay.cli import lazy_imports
 from relay.cli.commands import CONFIG_HELP, ENTRIES, SECTIONS, LazyCommands
 from relay.errors import RelayError, StoppedError
 lazy from relay.cli.completion_stubs import load_stubs
@@ -98,6 +99,7 @@ def main(context: click.Context, config: Path | None) -> None:
 
 def invoke() -> NoReturn:
     """Runs the command given in `sys.argv` and exits the process with the command's exit code."""
+    lazy_imports.enable()
     try:
         sys.exit(main(prog_name="relay", standalone_mode=False))
     except RelayError as error:  # raised if click cannot write its own output, such as --help

@@ -2,6 +2,7 @@
 
 import os
 import pkgutil
+import sys
 import tempfile
 from pathlib import Path
 
@@ -17,6 +18,9 @@ from tests.support.template_cache import cache_templates
 HEARTBEAT_VARIABLE = "TESTS_HEARTBEAT_S"
 #: The environment variable that specifies a context manager, as MODULE:NAME, to wrap around a forked command.
 WRAPPER_VARIABLE = "TESTS_AROUND"
+# Preloading hides mistakes in lazy imports. With this variable, each command imports the relay as in production.
+_IS_COLD = bool(os.environ.get("RELAY_TEST_COLD"))
+_LONG_RUNNING = {name for name, entry in ENTRIES.items() if entry.is_long_running}
 # The modules to preload. The OpenTelemetry SDK is excluded because it reads environment variables at import.
 MODULES = (
     *(f"relay.cli.{each.import_path.partition(':')[0]}" for each in ENTRIES.values()),
@@ -47,6 +51,10 @@ def _fill_caches() -> None:
 
 
 def _command() -> None:
+    # Replicas import everything at startup anyway, and some tests change their modules below.
+    if _IS_COLD and WRAPPER_VARIABLE not in os.environ and not _LONG_RUNNING.intersection(sys.argv):
+        for name in [name for name in sys.modules if name.partition(".")[0] == "relay"]:
+            del sys.modules[name]
     heartbeat.HEARTBEAT_S = float(os.environ.get(HEARTBEAT_VARIABLE, heartbeat.HEARTBEAT_S))
     with cache_templates(), pkgutil.resolve_name(os.environ.get(WRAPPER_VARIABLE, "contextlib:nullcontext"))():
         main()

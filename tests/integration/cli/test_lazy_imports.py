@@ -1,4 +1,4 @@
-"""`--version`, `--help` and shell completion cover every command without importing the command modules."""
+"""Commands import only the code that they run, except long-running commands, which import everything at startup."""
 
 import subprocess
 import sys
@@ -8,9 +8,10 @@ import click
 import pytest
 from click.shell_completion import ShellComplete
 
+from relay.cli.commands import ENTRIES
 from relay.cli.main import main
 from tests.integration.cli.command_tree import commands
-from tests.integration.cli.running import Relay
+from tests.integration.cli.running import SECRETS, Relay
 from tests.support.program import environment_with
 
 _RELAY = "from relay.__main__ import main; main()"
@@ -47,6 +48,40 @@ def test_version_help_and_completion_import_fewer_modules_than_click_and_psycopg
     assert printed in output
     assert len(modules) < len(baseline_modules)
     assert modules.isdisjoint({"psycopg", "pydantic", "asyncio"})
+
+
+# The limits leave room for about 15% more modules. Libraries are named instead of counted, because their releases vary.
+@pytest.mark.parametrize(
+    ("command", "max_modules", "needed"),
+    [
+        ("migrate", 105, set()),
+        ("sync", 175, set()),
+        ("check", 260, {"httpx"}),
+        ("status", 175, set()),
+        ("job list", 130, set()),
+        ("dead list", 135, set()),
+    ],
+)
+def test_common_command_imports_only_what_it_needs(
+    command: str, max_modules: int, needed: set[str], configured: Path, database: str
+) -> None:
+    variables = {"RELAY_CONFIG": str(configured), "RELAY_DATABASE_DSN": database, **SECRETS}
+    modules, _ = imported(_RELAY, *command.split(), **variables)
+    own = sorted(name for name in modules if name.startswith("relay."))
+    assert len(own) <= max_modules, own
+    assert modules & {"httpx", "jinja2", "starlette", "uvicorn", "opentelemetry", "jsonschema"} == needed
+
+
+@pytest.mark.parametrize("command", [name for name, entry in ENTRIES.items() if entry.is_long_running])
+def test_long_running_command_imports_eagerly(command: str) -> None:
+    count = "sum('__lazy_modules__' in vars(sys.modules[name]) for name in sys.modules if name.startswith('relay'))"
+    _, output = imported(f"atexit.register(lambda: print({count})); {_RELAY}", command, "--help")
+    assert output.splitlines()[-1] == "0"
+
+
+def test_modules_for_applications_leave_the_import_system_alone() -> None:
+    state = "(*sys.meta_path, sys.get_lazy_imports(), sys.get_lazy_imports_filter())"
+    imported(f"import pytest; before = {state}; import relay.testing, relay.producer; assert before == {state}")
 
 
 def test_lazy_command_stubs_offer_the_same_completions_as_the_real_commands() -> None:
