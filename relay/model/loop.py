@@ -29,6 +29,7 @@ class LoopName(enum.StrEnum):
     RETAIN = enum.auto()
     REPLAY = enum.auto()
     TIMERS = enum.auto()
+    CAPTURES = enum.auto()
     SAMPLE = enum.auto()
 
     # Tenant endpoints (only if the `endpoints` section is configured)

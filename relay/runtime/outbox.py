@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+from relay.captures.refreshing import CaptureLoop
 from relay.config.sections import DatabaseSection
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.database.connection.notifications import send_probe
@@ -44,6 +45,7 @@ from relay.rules.diagnosis.replica_findings import REPLICA_KEY, ReplicaFindings
 from relay.runtime.process import Process
 from relay.runtime.startup import create_pool
 from relay.runtime.switchover import SwitchoverWatcher
+from relay.tasks import cancel
 from relay.telemetry.counters import Counters
 from relay.telemetry.log import redact_credentials
 from relay.timers.firing import TimerLoop
@@ -142,6 +144,14 @@ class Outbox:
         self.configured = self._add_configured(discards, sleeps=section.sleeps)
         self.endpoints = self._add_endpoints(discards)
         self._add_maintenance(discards)
+        self._captures = CaptureLoop(
+            database,
+            section,
+            has_captures=partial(self.configured.heartbeat.has_work_for, LoopName.CAPTURES),
+            wake=partial(self.loops.wake, LoopName.CAPTURES),
+            on_jobs=partial(engine.on_notify, NotifyCommand.POLL),
+        )
+        self.loops.add(LoopName.CAPTURES, self._captures.step)
         self.listener: Listener = Listener(
             section.current_listen_dsn,
             # If databases sleep, connections per server are limited, so the NOTIFY self-test uses the existing pool.
@@ -304,6 +314,7 @@ class Outbox:
         self.engine.on_missed_notify()
         self.loops.wake(LoopName.REPLAY)
         self.loops.wake(LoopName.UNPARK)
+        self.loops.wake(LoopName.CAPTURES)
 
     async def prepare(self, schema: SchemaComparison) -> None:
         """Raises an error if the database has a fatal schema problem, and otherwise reads the database's clock."""
@@ -338,6 +349,7 @@ class Outbox:
     def stop(self) -> None:
         """Stops starting jobs and releases queued jobs. Requests in flight finish, and their outcomes are written."""
         self.loops.stop(exclude=_DRAIN_LOOPS)
+        self._captures.stop()
         for task in (self._listening, self._watching):
             if task is not None:
                 task.cancel()
@@ -366,12 +378,19 @@ class Outbox:
         if self._claiming is not None:
             await asyncio.wait([self._claiming], timeout=left_s())
             self._claiming.cancel()
-        return sum([await dispatcher.drain(self._name, left_s()) for dispatcher in self._dispatchers])
+        aborted = sum([await dispatcher.drain(self._name, left_s()) for dispatcher in self._dispatchers])
+        # Let batches finish, or a slow query would never progress in a database that must make way for others.
+        if batches := self._captures.stop():
+            await asyncio.wait(batches, timeout=left_s())
+            await cancel(batches)
+        return aborted
 
     def abort(self) -> None:
         """Aborts all requests in flight immediately and releases their jobs."""
         for dispatcher in self._dispatchers:
             dispatcher.abort(self._name)
+        for batch in self._captures.stop():
+            batch.cancel()
 
     def _renew_connections(self) -> None:
         for pool in (self.database, *self._process.directory.web_pools[self._name]):

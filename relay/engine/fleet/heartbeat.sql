@@ -25,12 +25,13 @@
 -- - `expiring`: check_expiry.sql may have work.
 -- - `replaying`: replay_next.sql has work.
 -- - `timer_soon`: a timer is due before this heartbeat expires.
+-- - `has_query_captures`: capture_poll.sql may find work.
 -- - `read_only`: the database is read-only by default. See relay/runtime/switchover.py.
 -- - `blocks_producers`: the database is read-only by default, and no producer's role overrides that.
 --
 -- locks   this replica's row; destinations, SKIP LOCKED; last, replicas with a future `seen_at`, SKIP LOCKED.
 -- index   replica_pkey; destination_pkey; replay_running; timer_due; expiry_pkey and job_due, read from the end that
---         has no dead tuples. The update changes no index (HOT).
+--         has no dead tuples. outbox.query_capture is scanned. The update changes no index (HOT).
 -- order   name.
 WITH beat AS (
     UPDATE outbox.replica r
@@ -110,6 +111,7 @@ SELECT r.name, r.seen_at >= b.joined_at AS has_seen_us, r.rate_totals,
        EXISTS (SELECT FROM outbox.replay p WHERE p.ended_at IS NULL) AS replaying,
        ((SELECT min(t.run_at) FROM outbox.timer t WHERE t.failed_at IS NULL) < now() + %(alive)s::interval)
        IS TRUE AS timer_soon,
+       EXISTS (SELECT FROM outbox.query_capture c WHERE c.removed_at IS NULL) AS has_query_captures,
        (SELECT f.read_only FROM fence f) AS read_only,
        (SELECT f.read_only AND NOT \ir producer_overrides_read_only.sql
           FROM fence f) AS blocks_producers

@@ -48,6 +48,7 @@ class _HeartbeatRow(NamedTuple):
     expiring: bool
     replaying: bool
     timer_soon: bool
+    has_query_captures: bool
     read_only: bool
     blocks_producers: bool
 
@@ -60,6 +61,7 @@ class _HeartbeatRow(NamedTuple):
             LoopName.EXPIRE: self.expiring,
             LoopName.REPLAY: self.replaying,
             LoopName.TIMERS: self.timer_soon,
+            LoopName.CAPTURES: self.has_query_captures,
         }
         return [name for name, has_work in work.items() if has_work]
 

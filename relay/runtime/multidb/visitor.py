@@ -272,6 +272,8 @@ class Visitor:
             and not budgets.in_mass_failure(time.monotonic()),
             "until_idle": process.until_idle,
             "maintenance_every_s": self._maintenance_interval_s(),
+            # A broken capture is retried at about every visit, but rarely enough that the database can sleep.
+            "max_capture_retry_s": max(self._section.visit_s / 2, 4 * (self._section.sleep_after_s or 0.0)),
             "captures": declared.to_parameter(process.settings.declared_captures()),
             "findings": as_jsonb(findings) if findings else None,
         }

@@ -27,6 +27,7 @@ LOOPS_NOT_AWAITED = {
     "unpark": "It needs replicas with different topics; rare_statements.py has its statement.",
     "load": "It needs payloads that do not fit in memory; rare_statements.py has its statement.",
     "recheck": "It needs a job that waits for a second, and its statement reads no job table.",
+    "captures": "It needs a query capture, and reads jobs only to count a scan's backlog up to its limit.",
     "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }
 #: Long-running commands, which are started as separate processes in the replica cases.

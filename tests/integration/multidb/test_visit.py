@@ -18,6 +18,7 @@ VISIT = {
     "destinations": ["shop"],
     "endpoints": True,
     "maintenance_every_s": 60.0,
+    "max_capture_retry_s": 150.0,
     "sifts": True,
     "captures": "[]",
 }
@@ -110,8 +111,9 @@ def test_change_token_and_full_check_look_for_immediate_work_in_the_same_tables(
     def tables(text):
         return set(re.findall(r"FROM outbox\.(\w+)", text))
 
-    # visit_work.sql reads outbox.replay in a separate subquery.
-    at_once = tables(SQL["visit_work"].decode().partition("\ndue AS")[2].partition("THEN now()")[0]) | {"replay"}
+    # visit_work.sql reads these in separate subqueries.
+    at_once = tables(SQL["visit_work"].decode().partition("\ndue AS")[2].partition("THEN now()")[0])
+    at_once |= {"replay", "query_capture", "capture_work"}
 
     assert at_once == tables(SQL["visit"].decode().partition("THEN ROW")[0])
 

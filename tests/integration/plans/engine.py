@@ -64,6 +64,7 @@ VISIT: Parameters = {
     "sifts": True,
     "until_idle": False,
     "maintenance_every_s": 3_600.0,
+    "max_capture_retry_s": 150.0,
     "findings": None,
     "captures": "[]",
 }

@@ -18,7 +18,8 @@
 -- The commit is asynchronous, because the next visit rewrites the row if a crash loses it.
 --
 -- locks   the row of outbox.visit.
--- index   job_due, job_running, job_pkey, operation_pkey and timer_due from one end; endpoint_changed; replay_running.
+-- index   job_due, job_running, job_pkey, operation_pkey and timer_due from one end; endpoint_changed; replay_running;
+--         capture_note_age.
 INSERT INTO outbox.visit AS v (seen_by, version, every_s, destinations, endpoints, findings)
 VALUES (%(name)s::text, %(version)s, %(every_s)s::float8, %(destinations)s::text[], %(endpoints)s::boolean,
         CASE WHEN %(findings)s::jsonb IS NULL THEN '{}'
@@ -44,7 +45,8 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                          OR EXISTS (SELECT FROM outbox.routing_failure)
                          OR EXISTS (SELECT FROM outbox.replay r WHERE r.ended_at IS NULL)
                          OR EXISTS (SELECT FROM outbox.endpoint_chore)
-                         OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
+                         OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed)
+                         OR EXISTS (SELECT FROM outbox.query_capture) AND EXISTS (SELECT FROM outbox.capture_work()))
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
                         (SELECT d.last_value FROM outbox.log_deleted_at d),

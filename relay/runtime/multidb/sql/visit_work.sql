@@ -1,8 +1,10 @@
 -- Returns whether a database has work for this replica, or when it will. Runs after visit.sql.
 --
 -- `due_in_s` is the time until the earliest of: a pending job for one of `destinations` or for a usable endpoint, the
--- end of a lease or a pause, a job's expiry, and a timer. It is 0 for other work, such as a replay, and null if there
--- is no work. Some failing endpoints allow first attempts between their circuit breaker probes. Those attempts count as
+-- end of a lease or a pause, a job's expiry, a timer, and a query capture's next batch. It is 0 for other work, such as
+-- a replay, and null if there is no work.
+--
+-- Some failing endpoints allow first attempts between their circuit breaker probes. Those attempts count as
 -- work if `sifts` is true. With `until_idle`, an early try (a retry ahead of its planned time) counts only once it is
 -- due, because waiting for one early try after another would keep the run alive throughout an outage.
 --
@@ -24,7 +26,7 @@
 -- index   job_due, with a loose index scan as in first_due.sql, until a job is due; job_running; job_pkey,
 --         operation_pkey, attempt_failed_at, expiry_pkey, timer_due and migration_pkey from one end; destination_pkey;
 --         endpoint_pkey, endpoint_changed and endpoint_paused; replay_running; replay_job_pkey; erasure_unfinished;
---         job_standing; parked_job_pkey; outbox.replica is scanned.
+--         job_standing; parked_job_pkey; capture_note_age; outbox.replica and outbox.query_capture are scanned.
 WITH RECURSIVE front AS (
     (SELECT j.destination, j.priority, j.attempts > 0 AS retries, j.run_at, j.planned_at
        FROM outbox.job j
@@ -102,6 +104,10 @@ due AS MATERIALIZED (
                 ELSE least((SELECT min(p.at) FROM pending p WHERE NOT p.held),
                            (SELECT r.resumes_at FROM registry r),
                            (SELECT t.run_at FROM outbox.timer t WHERE t.failed_at IS NULL ORDER BY t.run_at LIMIT 1),
+                           (SELECT min(\ir capture_due_at.sql
+                                   )
+                              FROM outbox.capture_work() w
+                             WHERE EXISTS (SELECT FROM outbox.query_capture)),
                            (SELECT min(j.locked_until)
                               FROM outbox.job j
                              WHERE j.status = 'running'
