@@ -88,7 +88,7 @@ END
 $$;
 
 -- Creates, changes or repairs a query capture, and starts a comparison if documents may be outdated. The caller must own
--- the sources, and should set a lock_timeout below deadlock_timeout. Only tables whose triggers change are locked.
+-- the sources, and should first lock those whose triggers change; see outbox.begin_query_change.
 CREATE FUNCTION outbox.capture_query(name text, definition jsonb) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -115,6 +115,24 @@ BEGIN
 END
 $$;
 
+-- Does the waiting and the slow work of a change, so that the caller can lock the sources afterward and block the
+-- application only briefly. After `is_removal`, the caller must call outbox.stop_query_capture or roll back.
+CREATE FUNCTION outbox.begin_query_change(name text, is_removal boolean) RETURNS void
+    LANGUAGE plpgsql STRICT
+    SECURITY DEFINER
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    -- A new capture has no row to lock, and concurrent grants on the schema outbox_query would fail.
+    PERFORM pg_advisory_xact_lock(hashtextextended('outbox.query_capture', 0));
+    PERFORM outbox.lock_own_query_capture(name);
+    IF is_removal THEN
+        DELETE FROM outbox.capture_document d WHERE d.capture = name;
+        DELETE FROM outbox.capture_note n WHERE n.capture = name;
+    END IF;
+END
+$$;
+
 -- Removes a query capture with its triggers, notes and digests. Returns whether the capture existed.
 CREATE FUNCTION outbox.stop_query_capture(name text) RETURNS boolean
     LANGUAGE plpgsql STRICT
@@ -122,11 +140,10 @@ CREATE FUNCTION outbox.stop_query_capture(name text) RETURNS boolean
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    earlier CONSTANT outbox.query_capture := outbox.lock_own_query_capture(name);
+    earlier outbox.query_capture;
 BEGIN
-    -- The slow statements come first, because dropping the triggers blocks the application until the commit.
-    DELETE FROM outbox.capture_document d WHERE d.capture = name;
-    DELETE FROM outbox.capture_note n WHERE n.capture = name;
+    PERFORM outbox.begin_query_change(name, is_removal => true);
+    earlier := outbox.lock_own_query_capture(name);
     DELETE FROM outbox.capture_scan s WHERE s.capture = name;
     UPDATE outbox.query_capture c SET removed_at = now(), error = NULL, error_since = NULL, failed_at = NULL, is_held = false
      WHERE c.name = earlier.name;

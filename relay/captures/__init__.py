@@ -11,6 +11,10 @@ capture code. The triggers are defined in schema/capture.sql, and snapshots in s
 | drift       | Explains lost triggers, dropped tables and missed changes; no I/O               |
 | truncation  | Finds the destinations with stale rows after a TRUNCATE, and the remedy; no I/O |
 | planning    | Decides how to apply the declared captures, explained by plan_messages; no I/O  |
+| steps       | The request, facts and steps of a plan                                          |
+| table_*     | The planning that is specific to table captures; no I/O                         |
+| query_*     | Plans, validates and serializes query captures; no I/O                          |
+| options     | Lists and compares a declared capture's options; no I/O                         |
 | declared    | Reads the facts for planning                                                    |
 | unapplied   | Describes a declared capture that is not applied; no I/O                        |
 | export      | Writes existing captures as configuration; no I/O                               |

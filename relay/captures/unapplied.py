@@ -1,6 +1,6 @@
 """Describes the declared captures that are not applied, for findings, checks and logs. Performs no I/O."""
 
-from relay.captures.planning import Step
+from relay.captures.steps import Step
 from relay.text.messages import Advice
 
 
@@ -14,7 +14,8 @@ def is_never_captured(step: Step) -> bool:
 def explain_unapplied(step: Step) -> Advice:
     """Returns the effect of a step that is not applied, and its remedy."""
     if is_never_captured(step):
-        cause = f"the declared capture {step.topic} is not applied, so changes to {step.table} are being missed"
+        effect = "its documents are not sent" if step.is_query else f"changes to {step.table} are being missed"
+        cause = f"the declared capture {step.topic} is not applied, so {effect}"
     elif step.before:
         cause = f"the capture {step.topic} differs from the configuration ({'; '.join(step.differences)})"
     else:

@@ -9,7 +9,7 @@ import click
 from relay.captures.explanation import map_remedies, snapshot_command
 from relay.captures.export import export_captures
 from relay.captures.listing import defined_captures, faulty_jobs_advice, list_captures
-from relay.captures.records import capture_records
+from relay.captures.records import capture_records, query_records
 from relay.cli import output
 from relay.cli.groups import SuggestingGroup
 from relay.cli.lists import ListResult, print_list
@@ -18,8 +18,9 @@ from relay.cli.options import add_options, destination_option, dry_run_option, j
 from relay.cli.printing import print_notice, scope_commands
 from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
 from relay.config import Settings
+from relay.config.sections import DatabaseSection
 from relay.model.captures import ERROR_DESTINATION, EVENTS, SHAPES, Capture
-from relay.operator.captures import tables
+from relay.operator.captures import queries, tables
 from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG, Snapshot
 from relay.text.counts import pluralize
 from relay.text.escaping import printable, printable_json
@@ -108,7 +109,7 @@ async def export(context: click.Context) -> None:
     Example: relay capture export
     """
     async with tables.connect((await select_database(context)).database) as (database, _):
-        click.echo(export_captures(await capture_records(database)))
+        click.echo(export_captures([*await capture_records(database), *await query_records(database)]))
 
 
 def _captures_text(captures: Sequence[Capture]) -> str:
@@ -185,7 +186,7 @@ def _warn(message: str) -> None:
 @json_option
 @async_command
 async def remove(context: click.Context, *, table: str, user: str | None, as_json: bool) -> int:
-    """Stop capturing TABLE. Existing jobs are still delivered.
+    """Stop capturing TABLE, or remove the query capture of that name. Existing jobs are still delivered.
 
     If the table no longer exists, pass its schema-qualified name to clear the warning about it.
 
@@ -197,18 +198,24 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
     """
 
     async def work(settings: Settings) -> None:
-        section = settings.database.as_user(user)
-        try:
-            async with tables.owned_table(section, table) as owned:
-                result = _Removed(owned.name, await tables.remove(owned))
-        except tables.TableNotFoundError:
-            if not await tables.forget(section, table):
-                raise
-            result = _Removed(table, removed=True)
+        result = await _remove(queries.as_owner(settings.database, user), table)
         text = f"{printable(result.table)} {'is no longer captured' if result.removed else 'was not captured'}"
         output.print_result(result, text, json=as_json)
 
     return await run_on_all(context, load_settings(context), work)
+
+
+async def _remove(section: DatabaseSection, name: str) -> _Removed:
+    if query := await queries.find_query(section, name):
+        await queries.remove(section, query)
+        return _Removed(name, removed=True)
+    try:
+        async with tables.owned_table(section, name) as owned:
+            return _Removed(owned.name, await tables.remove(owned))
+    except tables.TableNotFoundError:
+        if not await tables.forget(section, name):
+            raise
+        return _Removed(name, removed=True)
 
 
 @capture.command()
@@ -217,12 +224,17 @@ async def remove(context: click.Context, *, table: str, user: str | None, as_jso
 async def example(context: click.Context, *, table: str, user: str | None) -> None:
     """Print a sample payload for an INSERT into TABLE, without sending it.
 
-    The sample uses an existing row. If the table is empty, every column is null.
+    The sample uses an existing row. If the table is empty, every column is null. For the name of a query capture,
+    the command prints one of its documents.
 
     \b
     Example: relay capture example orders --user shop | jq
     """
-    async with tables.owned_table((await select_database(context)).database.as_user(user), table) as owned:
+    section = queries.as_owner((await select_database(context)).database, user)
+    if query := await queries.find_query(section, table):
+        click.echo(printable_json(await queries.example_payload(section, query)))
+        return
+    async with tables.owned_table(section, table) as owned:
         click.echo(printable_json(await tables.example_payload(owned)))
 
 

@@ -6,7 +6,8 @@ from typing import Any
 import click
 
 from relay.captures.declared import read_facts
-from relay.captures.planning import CaptureRequest, find_undeclared
+from relay.captures.planning import find_undeclared
+from relay.captures.steps import CaptureRequest
 from relay.cli import sync_output
 from relay.cli.multidb.targets import run_on_all, targets_all
 from relay.cli.options import dry_run_option, json_option, skip_unreachable_option
@@ -166,10 +167,10 @@ class _Sync:
 
     async def _sync_captures(self, database: Database, settings: Settings) -> CaptureReport:
         facts = await read_facts(database, self._request)
-        self.unknown_captures -= {each.topic for each in facts.records}
+        self.unknown_captures -= {each.topic for each in facts.all_records}
         applier = CaptureApplier(database, settings.database, self._request, sync_output.warn)
-        steps = applier.preview(facts) if self._options.dry_run else await applier.apply(facts)
-        return CaptureReport(list(map(CaptureOutcome.from_step, steps)), find_undeclared(self._request, facts.records))
+        steps = await (applier.preview(facts) if self._options.dry_run else applier.apply(facts))
+        return CaptureReport(list(map(CaptureOutcome.from_step, steps)), find_undeclared(self._request, facts))
 
 
 def _capture_request(settings: Settings, options: _Options) -> CaptureRequest:

@@ -33,7 +33,7 @@ from relay.config.sections import (
 )
 from relay.config.value_types import Name
 from relay.model import destination as model
-from relay.model.captures import DeclaredCapture
+from relay.model.captures import Declared
 from relay.model.endpoints import PREFIX, EndpointPolicy
 from relay.model.multidb import WakeAddress
 from relay.model.portal import PortalPolicy
@@ -130,10 +130,9 @@ class Settings(BaseSettings):
         destinations, _ = self._resolve_destinations()
         return destinations
 
-    def declared_captures(self) -> tuple[DeclaredCapture, ...]:
+    def declared_captures(self) -> tuple[Declared, ...]:
         """Returns the captures of the `captures` section, in the order of the file."""
-        declared = (section.resolve(topic) for topic, section in self.captures.items())
-        return tuple(each for each in declared if isinstance(each, DeclaredCapture))
+        return tuple(section.resolve(topic) for topic, section in self.captures.items())
 
     def load_auth_code(self, load: Callable[[model.Destination], str | None]) -> Self:
         """Loads each destination's custom `httpx.auth` code by calling `load`, which returns an error message or None.

@@ -75,6 +75,64 @@ class DeclaredQuery:
     as_text: tuple[str, ...] | None = None
     ignored: tuple[TableName, ...] = ()
 
+    @property
+    def table(self) -> TableName:
+        """The first source, which stands for the capture where a report names one table."""
+        return next(iter(self.sources))
+
+
+type Declared = DeclaredCapture | DeclaredQuery
+
+
+@dataclass(frozen=True, slots=True)
+class QueryShape:
+    """What the database has determined about a query.
+
+    `columns` maps each column of the result to its JSON type, if known. `key_origin` is the source column that the key
+    is copied from.
+    """
+
+    search_path: str
+    columns: Mapping[str, str | None]
+    key_origin: ColumnName | None
+
+
+@dataclass(frozen=True, slots=True)
+class QueryDefinition:
+    """A query capture as it is stored. `removed_columns` were sent by an earlier definition, but not by this one."""
+
+    declared: DeclaredQuery
+    shape: QueryShape
+    removed_columns: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class QueryRecord:
+    """A query capture that exists or existed.
+
+    `login` is the quoted name of the user who applied it. `unwatched` are the sources without working triggers.
+    """
+
+    definition: QueryDefinition
+    state: CaptureState
+    login: str
+    unwatched: tuple[TableName, ...] = ()
+
+    @property
+    def declared(self) -> DeclaredQuery:
+        """The capture as the configuration would declare it."""
+        return self.definition.declared
+
+    @property
+    def topic(self) -> str:
+        """The capture's name."""
+        return self.declared.topic
+
+    @property
+    def removed_columns(self) -> tuple[str, ...]:
+        """The columns that an earlier definition sent, and this one does not."""
+        return self.definition.removed_columns
+
 
 @dataclass(frozen=True, slots=True)
 class CaptureDefinition:
@@ -107,6 +165,16 @@ class CaptureRecord(CaptureDefinition):
     state: CaptureState
     removed_columns: list[str]
     missed_at: datetime | None
+
+    @property
+    def declared(self) -> DeclaredCapture:
+        """The capture as the configuration would declare it."""
+        columns, changed, as_text = (tuple(it) if it else None for it in (self.columns, self.changed, self.as_text))
+        table = TableName(self.schema_name, self.table_name)
+        return DeclaredCapture(table, self.topic, columns, changed, self.tenant, self.shape, as_text)
+
+
+type Record = CaptureRecord | QueryRecord
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import time
 from collections.abc import AsyncIterator, Collection
 
 from relay.captures.declared import read_facts
-from relay.captures.planning import CaptureRequest, Step
+from relay.captures.steps import CaptureRequest, Step
 from relay.config import Settings
 from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.errors import RelayError

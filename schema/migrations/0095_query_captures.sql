@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      3473607f2cd8
+-- functions:      cd9f3e34477a
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
@@ -77,6 +77,7 @@ CREATE FUNCTION outbox.query_captures()
                    error_since timestamptz, is_held boolean, oldest_note_at timestamptz, problems bigint, scans jsonb)
     LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.capture_query(name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.begin_query_change(name text, is_removal boolean) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.stop_query_capture(name text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.lock_own_query_capture(name text) RETURNS outbox.query_capture LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.store_query_capture(name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
@@ -140,6 +141,7 @@ CREATE CONSTRAINT TRIGGER query_capture_close_readers AFTER INSERT OR UPDATE OF 
     DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION outbox.close_query_readers();
 
 REVOKE EXECUTE ON FUNCTION
+    outbox.begin_query_change,
     outbox.query_captures, outbox.capture_query, outbox.stop_query_capture, outbox.lock_own_query_capture,
     outbox.store_query_capture, outbox.query_links, outbox.query_triggers, outbox.query_hash, outbox.note_functions,
     outbox.replace_note_functions, outbox.document_id, outbox.send_documents, outbox.begin_capture_batch,
@@ -162,5 +164,6 @@ GRANT EXECUTE ON FUNCTION
     outbox.capture_query, outbox.stop_query_capture, outbox.store_query_capture, outbox.create_query_reader,
     outbox.query_reader, outbox.query_hash, outbox.query_links, outbox.query_triggers, outbox.read_query,
     outbox.run_query, outbox.query_relation, outbox.convert_query_values, outbox.follow_query_links,
-    outbox.read_documents, outbox.read_documents_by_key, outbox.list_query_keys, outbox.query_example
+    outbox.read_documents, outbox.read_documents_by_key, outbox.list_query_keys, outbox.query_example,
+    outbox.begin_query_change
    TO outbox_producer;

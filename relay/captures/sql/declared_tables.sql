@@ -2,6 +2,7 @@
 --
 -- `similar` is a table that the user may have meant, because its name differs only in case or schema. `replaces` is the
 -- captured table whose place this one has taken. `is_renamed` is true if the table was captured under another name.
+-- `indexed` has the first column of each index. `is_other_kind` is true if a view, for example, has the name.
 --
 -- locks   none: reads the catalog only, and needs no privilege on the tables or their schemas.
 -- order   none.
@@ -9,6 +10,12 @@ SELECT w.schema_name, w.table_name, c.oid AS id, pg_get_userbyid(c.relowner)::te
        pg_has_role(c.relowner, 'USAGE') IS TRUE AS is_owned,
        ARRAY(SELECT a.attname::text FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)
            AS columns,
+       ARRAY(SELECT a.attname::text
+               FROM pg_index i
+               JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+              WHERE i.indrelid = c.oid AND i.indisvalid) AS indexed,
+       c.oid IS NULL AND EXISTS (SELECT FROM pg_class o WHERE o.relnamespace = n.oid AND o.relname = w.table_name::name)
+           AS is_other_kind,
        outbox.capture_key(c.oid) AS key,
        (SELECT count(*) = 3
           FROM pg_trigger t

@@ -11,7 +11,7 @@ from relay.database.connection.errors import DATABASE_ERRORS, raise_if_cancelled
 from relay.database.connection.pool import Database
 from relay.database.statements import as_jsonb
 from relay.maintenance.incidents.observations import affected_destinations, observe
-from relay.model.captures import DeclaredCapture
+from relay.model.captures import Declared
 from relay.operator.findings.destination_rules import LATE_S
 from relay.operator.findings.diagnosis import diagnose_with_facts
 from relay.operator.findings.facts import ExpectedConfig
@@ -55,7 +55,7 @@ class IncidentTracker:
             report_failure(error)
             return IncidentCheck(None)
 
-    def declared_captures(self) -> tuple[DeclaredCapture, ...]:
+    def declared_captures(self) -> tuple[Declared, ...]:
         """Returns the captures that the current configuration declares."""
         return self._settings().declared_captures()
 

@@ -5,12 +5,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from relay.captures.listing import list_captures
+from relay.captures.records import query_records
 from relay.captures.truncation import Subscriber, find_mirrors
 from relay.database.connection.pool import Database
-from relay.model.captures import EVENTS, Capture, CaptureProblem, DeclaredCapture
+from relay.model.captures import EVENTS, Capture, CaptureProblem, Declared
 from relay.model.destination import Destination
 from relay.operator.captures.payload_check import check_payloads
-from relay.operator.captures.payload_check.payloads import CapturedTable, Column, declared_table, parse_name
+from relay.operator.captures.payload_check.payloads import (
+    CapturedTable,
+    Column,
+    declared_table,
+    parse_name,
+    query_table,
+)
 from relay.operator.check_result import CheckResult
 from relay.rules.matching.topics import matches
 from relay.text.counts import pluralize
@@ -22,7 +29,7 @@ _MIRROR_ONLY_PROBLEMS = frozenset({"truncated", "truncate_untracked"})
 
 
 async def check_captures(
-    database: Database, destinations: Sequence[Destination], declared: Sequence[DeclaredCapture]
+    database: Database, destinations: Sequence[Destination], declared: Sequence[Declared]
 ) -> list[CheckResult]:
     """Returns the problems with the captures and with destination settings that do not fit the captures' payloads.
 
@@ -51,6 +58,8 @@ async def check_captures(
         )
     present = [capture for capture in listed.captures if capture.has_triggers]
     tables = await read_tables(database, present) if present and destinations else []
+    queries = [each for each in await query_records(database) if each.state != "removed"]
+    tables += [query_table(each.declared, each.definition.shape) for each in queries]
     return results + _check_declared_and_applied(destinations, declared, tables)
 
 
@@ -66,7 +75,7 @@ def _is_unsent(capture: Capture, problem: CaptureProblem, destinations: Sequence
 
 
 def _check_declared_and_applied(
-    destinations: Sequence[Destination], declared: Sequence[DeclaredCapture], applied: Sequence[CapturedTable]
+    destinations: Sequence[Destination], declared: Sequence[Declared], applied: Sequence[CapturedTable]
 ) -> list[CheckResult]:
     """Checks the payloads that the captures will have after `relay sync`, and then those that they have now."""
     wanted = [declared_table(each, applied) for each in declared]

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from relay.captures.declared import find_unapplied
 from relay.captures.unapplied import explain_unapplied
 from relay.database.connection.pool import Database
-from relay.model.captures import DeclaredCapture
+from relay.model.captures import Declared
 from relay.operator.check_result import CheckResult
 
 
-async def check_declared_captures(database: Database, declared: Sequence[DeclaredCapture]) -> list[CheckResult]:
+async def check_declared_captures(database: Database, declared: Sequence[Declared]) -> list[CheckResult]:
     """Reports missing tables and different options. Findings report the captures whose changes are being missed."""
     results = []
     for step in await find_unapplied(database, declared):

@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from typing import Self
 
 from relay.captures.plan_messages import owner_sql
-from relay.captures.planning import Action, ObstacleKind, Step
+from relay.captures.steps import Action, ObstacleKind, Step
+from relay.model.captures import DeclaredCapture
 from relay.text.messages import Message
 
 
@@ -12,8 +13,9 @@ from relay.text.messages import Message
 class CaptureOutcome:
     """A step that was applied or, in a dry run, planned.
 
-    If `obstacle` is set, the step is not applied and `message` says why. `sql` is set if the table's owner has to run
-    the step. `blocks_writes` and `blocks_reads` list the tables that the step locks.
+    If `obstacle` is set, the step is not applied and `message` says why. `sql` is set if the table's owner can run
+    the step manually. `table` is a query capture's first source. `blocks_writes` and `blocks_reads` list
+    the tables that the step locks.
     """
 
     topic: str
@@ -47,6 +49,7 @@ class CaptureOutcome:
         kind, advice = step.obstacle or (None, None)
         locks = step.locks if step.is_ready or kind == "needs_owner" else {}
         verb = "removed" if step.action == "remove" else "applied"
+        declared = step.declared if isinstance(step.declared, DeclaredCapture) else None
         return cls(
             step.topic,
             str(step.table),
@@ -56,7 +59,7 @@ class CaptureOutcome:
             blocks_reads=[str(table) for table, is_exclusive in locks.items() if is_exclusive],
             obstacle=kind,
             message=advice and Message(f"the capture {step.topic} is not {verb}; ", advice),
-            sql=owner_sql(step.stops, step.declared) if kind == "needs_owner" else None,
+            sql=owner_sql(step.stops, declared) if kind == "needs_owner" and not step.is_query else None,
         )
 
 

@@ -34,8 +34,15 @@ def _describe_unchecked(settings: Settings) -> Iterator[str]:
         ("certificates and other files", files | {*filter(None, [settings.portal.logo_file])}),
         ("schema files that are not on this machine", {*absent_schema_files(settings).values()}),
         ("httpx.auth code", {each.httpx.auth for each in sections.values() if each.httpx and each.httpx.auth}),
-        ("whether captured tables exist, their primary keys and their columns' types", {each.name for each in tables}),
-        ("column names under `columns: all`", {each.name for each in tables if each.capture.columns is None}),
+        (
+            "whether captured tables exist, their primary keys and their columns' types",
+            {each.name for each in tables if not each.query},
+        ),
+        (
+            "column names under `columns: all`",
+            {each.name for each in tables if not each.query and each.capture.columns is None},
+        ),
+        ("the queries of captures, their sources and their columns", {each.name for each in tables if each.query}),
         (
             "whether another service subscribes to the captures that no destination in this file receives",
             {each.capture.topic for each in tables if not any(matches(patterns, topic) for topic in each.topics)},

@@ -6,12 +6,12 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Self
 
-from relay.captures.planning import Step
+from relay.captures.steps import Step
 from relay.captures.truncation import Subscriber
 from relay.config import Settings
 from relay.config.destinations import DestinationSettings
 from relay.config.resolve import resolve_requests
-from relay.model.captures import Capture, DeclaredCapture
+from relay.model.captures import Capture, Declared
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.model.subscription import UnlistedTopic
@@ -37,7 +37,7 @@ class ExpectedConfig:
     sleeps: bool = False
     #: The destinations that send DELETE requests, and so may keep a copy of a captured table.
     delete_subscribers: Sequence[Subscriber] = ()
-    captures: Sequence[DeclaredCapture] = ()
+    captures: Sequence[Declared] = ()
 
     @classmethod
     def from_destinations(

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from relay.captures.planning import CaptureFacts, CaptureRequest, Step, TableFacts, plan
+from relay.captures.planning import plan
+from relay.captures.steps import CaptureFacts, CaptureRequest, Step, TableFacts
 from relay.model.captures import CaptureRecord, DeclaredCapture
 from relay.text.table_names import TableName
 

@@ -50,6 +50,8 @@ def suggest_fix(path: JsonPath, table: CapturedTable) -> str:
 def find_correction(path: JsonPath, table: CapturedTable) -> str | None:
     """Returns the correction if the path evidently means one of the table's columns or rows, otherwise None."""
     shape, wants_old = table.capture.shape, is_wrapped(path) and path[0] in OLD_KEYS
+    if wants_old and table.query:
+        return "remove it, because a query capture sends no previous values"
     if wants_old and shape not in _OLD_PATHS:
         return 'capture the table with shape "change", which includes previous values'
     prefix = (_OLD_PATHS if wants_old else _ROW_PATHS)[shape]

@@ -93,7 +93,7 @@ def _check_empty_payloads(subscription: Subscription) -> Iterator[Problem]:
         if payload.root is None and (entry.when or names):
             use = f"when applies to {payload.topic}" if entry.when else f"body uses {{{names[0]}}}"
             message = (
-                f'requests.{entry.topic}.{use}, but the table {payload.table.name} is captured with shape "row", so '
+                f'requests.{entry.topic}.{use}, but {payload.table.name} is captured with shape "row", so '
                 f"{payload.topic} has an empty payload, and every delete becomes a dead letter: give that topic its "
                 "own entry that has no `when` and does not read the payload"
             )

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from relay.model.captures import EVENTS, CaptureDefinition, DeclaredCapture
+from relay.model.captures import EVENTS, CaptureDefinition, Declared, DeclaredQuery, QueryShape
 from relay.model.filter import JsonPath
 from relay.text.table_names import TableName
 
@@ -30,12 +30,16 @@ class CapturedTable:
 
     If `is_inspected` is false, only the configuration is known: the primary key is empty, and `columns` has only the
     columns that the capture lists, without their types. `payload_name` is the table's name in its payloads, if known.
+
+    A query capture is described as a table that has the capture's name, the query's columns and the shape `row`.
+    `query` is then its text.
     """
 
     capture: CaptureDefinition
     columns: Mapping[str, Column]
     is_inspected: bool = True
     payload_name: TableName | None = None
+    query: str | None = None
 
     @property
     def name(self) -> str:
@@ -61,9 +65,20 @@ def parse_name(table: str) -> TableName | None:
         return None
 
 
-def declared_table(declared: DeclaredCapture, applied: Iterable[CapturedTable] = ()) -> CapturedTable:
-    """Returns the table as `declared` captures it. If the table is among `applied`, its columns and key are known."""
-    known = next((each for each in applied if parse_name(each.name) == declared.table), None)
+def query_table(declared: DeclaredQuery, shape: QueryShape | None = None) -> CapturedTable:
+    """Returns a query capture as a table. Without `shape`, its columns are unknown."""
+    name, as_text = declared.topic, list(declared.as_text or ())
+    capture = CaptureDefinition(name, name, [declared.key], None, None, declared.tenant, "row", as_text)
+    columns = {column: Column(kind) for column, kind in shape.columns.items()} if shape else {}
+    return CapturedTable(capture, columns, is_inspected=bool(columns), query=declared.query)
+
+
+def declared_table(declared: Declared, applied: Iterable[CapturedTable] = ()) -> CapturedTable:
+    """Returns the table as `declared` captures it. If its table or query is among `applied`, the columns are known."""
+    if isinstance(declared, DeclaredQuery):
+        table, known = query_table(declared), next((each for each in applied if each.query == declared.query), None)
+        return replace(known, capture=table.capture) if known else table
+    known = next((each for each in applied if not each.query and parse_name(each.name) == declared.table), None)
     columns, changed, as_text = (
         None if names is None else list(names) for names in (declared.columns, declared.changed, declared.as_text)
     )

@@ -1,7 +1,6 @@
 -- The columns of each captured table.
 --
---   kind     what to_jsonb produces for a non-null value. It is NULL for jsonb, domains, composite types and types
---            that may have their own cast, which can produce any JSON.
+--   kind     see json_kind.sql
 --   labels   the values of an enum
 --   sources  the columns that a generated column is computed from. PostgreSQL 14 records these dependencies for the
 --            column itself, and later versions for its expression.
@@ -9,12 +8,7 @@
 -- locks   none on the captured tables; it reads only the catalog.
 -- order   each table's columns are in the order of its definition.
 SELECT c.tbl::text AS "table", a.attname::text AS name, NOT a.attnotnull AS is_nullable,
-       CASE WHEN a.atttypid = 'bool'::regtype THEN 'boolean'
-            WHEN a.atttypid = ANY ('{int2,int4,int8,numeric,float4,float8}'::regtype[]) THEN 'number'
-            WHEN a.atttypid = ANY ('{text,varchar,bpchar,uuid}'::regtype[]) OR t.typtype = 'e' THEN 'string'
-            WHEN a.atttypid = ANY ('{date,timestamp,timestamptz}'::regtype[]) THEN 'timestamp'
-            WHEN t.typcategory = 'A' THEN 'array'
-       END AS kind,
+       \ir json_kind.sql AS kind,
        ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enumtypid = t.oid ORDER BY e.enumsortorder) AS labels,
        ARRAY(SELECT s.attname::text
                FROM pg_attrdef x

@@ -1,0 +1,213 @@
+"""`relay sync`, a starting replica and `relay capture` treat query captures by the same rules as table captures."""
+
+import asyncio
+import json
+
+import pytest
+from psycopg.conninfo import make_conninfo
+
+from relay.captures.declared import read_facts
+from relay.captures.steps import CaptureRequest
+from relay.config import load
+from relay.database.connection.pool import Database
+from relay.operator.captures.applying import CaptureApplier
+from tests.integration.cli.deployment import SEARCH, Deployment, deployment
+from tests.support.schema.captured import Shop, fetch_value, shop, shop_dsn
+from tests.support.schema.queries import ISSUE_QUERY, ISSUE_TABLES, issue_capture
+from tests.support.waiting import eventually
+
+__all__ = ["deployment", "shop", "shop_dsn"]  # fixtures
+
+REBUILD = "CREATE TABLE new (LIKE label INCLUDING ALL); DROP TABLE label; ALTER TABLE new RENAME TO label"
+NARROW = ISSUE_QUERY.replace("i.title, ", "")
+
+
+def issues(**overrides: object) -> dict:
+    return {"sales": issue_capture("app", **overrides)}
+
+
+@pytest.fixture(autouse=True)
+def _tracker(deployment: Deployment, shop: Shop) -> None:
+    shop.admin.execute("SELECT outbox.stop_query_capture('sales'); DELETE FROM outbox.query_capture")
+    shop.owner.execute(ISSUE_TABLES)
+    shop.owner.execute("INSERT INTO repository VALUES (1, 'web'); INSERT INTO issue VALUES (7, 1, 'crash')")
+    deployment.variables["RELAY_DATABASE_CAPTURE_DSN"] += " options=-csearch_path=app"
+
+
+def stored(shop: Shop) -> tuple[str, str | None]:
+    """Returns the capture's state and its query."""
+    rows = shop.owner.execute("SELECT state, definition ->> 'query' FROM outbox.query_captures()").fetchall()
+    return rows[0] if rows else ("none", None)
+
+
+async def apply(deployment: Deployment, captures: dict, *, adds_only: bool = True) -> str:
+    """Applies the captures as a starting replica does, and returns each step's obstacle or action."""
+    deployment.declare(captures)
+    settings = load(deployment.file, deployment.variables)
+    request = CaptureRequest(settings.declared_captures(), adds_only=adds_only)
+    async with Database(settings.database.current_dsn, name="test") as database:
+        steps = await CaptureApplier(database, settings.database, request, print).apply(
+            await read_facts(database, request)
+        )
+    return " ".join(step.obstacle.kind if step.obstacle else step.action for step in steps)
+
+
+async def test_a_synced_query_sends_its_documents(deployment: Deployment, shop: Shop):
+    synced = await deployment.sync(issues(as_text=["id"]))
+    assert (synced.code, synced.err.count("warning")) == (0, 0), synced.err
+    shop.writer.execute("INSERT INTO comment (issue_id, body) VALUES (7, 'same here')")
+    shop.admin.execute("SELECT outbox.refresh_capture('sales')")
+    document = {"id": "7", "title": "crash", "repository": "web", "comments": ["same here"], "labels": []}
+    assert [(it.destination, it.entity_key, it.payload) for it in shop.events()] == [("search", "sales:7", document)]
+    assert (await deployment.run("capture", "example", "sales")).lines == [document]
+    assert await deployment.problems() == []
+
+
+async def test_an_example_runs_only_as_the_user_who_applied_the_query(deployment: Deployment, shop: Shop):
+    await deployment.sync(issues())
+    refused = await deployment.run("capture", "example", "sales", RELAY_DATABASE_CAPTURE_DSN=shop.dsn)
+    assert (refused.out, "runs as capture_owner" in refused.err) == ("", True)
+
+
+@pytest.mark.parametrize("suffix", ["", "  AND i.title <> E'\\t: #x'\n\n\tAND true"])
+async def test_an_exported_query_is_adopted_without_a_lock_or_the_owner(
+    deployment: Deployment, shop: Shop, suffix: str
+):
+    await deployment.sync(issues(query=ISSUE_QUERY + suffix, tenant="repository", ignored=["app.orders"]))
+    deployment.file.write_text((await deployment.run("capture", "export")).out)
+    with shop.owner.transaction():
+        shop.owner.execute("LOCK issue")
+        synced = await deployment.run("sync", RELAY_DATABASE_CAPTURE_DSN="")
+    assert (synced.code, synced.err, synced.out.splitlines()[-1]) == (0, "", "unchanged captures: sales")
+
+
+async def test_a_dry_run_validates_but_changes_nothing(deployment: Deployment, shop: Shop):
+    shop.owner.execute("DROP INDEX comment_issue_id_idx")
+    planned = await deployment.sync(issues(), "--dry-run")
+    assert (planned.code, planned.out.count("would briefly lock"), stored(shop)[0]) == (0, 5, "none")
+    assert "no index starts with app.comment.issue_id" in planned.err
+    rejected = await deployment.sync(issues(sources={"app.issue": "id"}), "--dry-run")
+    assert (rejected.code, "reads app.comment, which is not among its sources" in rejected.err) == (5, True)
+
+
+async def test_without_the_owner_the_sync_and_the_check_fail(deployment: Deployment):
+    synced = await deployment.sync(issues(), RELAY_DATABASE_CAPTURE_DSN="")
+    assert (synced.code, "set database.capture_dsn" in synced.err, "SELECT" in synced.out) == (5, True, False)
+    [(level, sentence)] = await deployment.problems()
+    assert (level, "its documents are not sent" in sentence) == ("fault", True)
+
+
+@pytest.mark.parametrize(
+    ("source", "obstacle"),
+    [
+        ({"app.later": "id"}, "missing_table"),
+        ({"app.orders": "later"}, "missing_column"),
+        ({"app.v": "id"}, "rejected"),
+    ],
+)
+async def test_an_unusable_source_prevents_the_capture(deployment: Deployment, shop: Shop, source: dict, obstacle: str):
+    shop.owner.execute("CREATE VIEW v AS SELECT 1 AS id")
+    assert await apply(deployment, issues(sources=issue_capture("app")["sources"] | source)) == obstacle
+
+
+async def test_a_sync_notices_that_an_unchanged_query_reads_another_table(deployment: Deployment, shop: Shop):
+    shop.owner.execute("CREATE VIEW v AS SELECT id FROM issue")
+    await deployment.sync(issues(query="TABLE v"))
+    shop.owner.execute("CREATE OR REPLACE VIEW v AS SELECT id FROM issue WHERE EXISTS (TABLE orders)")
+    synced = await deployment.run("sync")
+    assert (synced.code, "reads app.orders" in synced.err) == (5, True)
+
+
+async def test_a_changed_query_waits_for_no_writer(deployment: Deployment, shop: Shop):
+    await deployment.sync(issues())
+    with shop.writer.transaction():
+        shop.writer.execute("UPDATE issue SET views = 1")
+        synced = await deployment.sync(issues(query=NARROW))
+    assert "changed the capture sales on app.issue: another query; columns -title" in synced.out
+
+
+async def test_a_stale_file_brings_no_column_back_but_restores_lost_triggers(deployment: Deployment, shop: Shop):
+    await deployment.sync(issues())
+    await deployment.sync(issues(query=NARROW))
+    shop.owner.execute(REBUILD)
+    stale = await deployment.sync(issues())
+    assert (stale.code, "--restore-column sales:title" in stale.err) == (0, True)
+    assert stored(shop) == ("active", NARROW.strip())
+    await deployment.run("sync", "--restore-column", "sales:title")
+    assert stored(shop) == ("active", ISSUE_QUERY.strip())
+
+
+async def test_a_restore_never_gives_a_stored_query_another_users_privileges(deployment: Deployment, shop: Shop):
+    await deployment.sync(issues())
+    shop.owner.execute(REBUILD)
+    deployment.variables["RELAY_DATABASE_CAPTURE_DSN"] = make_conninfo(shop.dsn, options="-csearch_path=app")
+    assert await apply(deployment, issues(query=NARROW)) == "needs_sync needs_sync"
+
+
+async def test_a_replica_only_creates_a_capture_and_restores_lost_triggers(deployment: Deployment, shop: Shop):
+    assert [await apply(deployment, issues()) for _ in range(2)] == ["create", "keep"]
+    shop.owner.execute(REBUILD)
+    assert await apply(deployment, issues(query=NARROW)) == "restore needs_sync"
+    assert stored(shop) == ("active", ISSUE_QUERY.strip())
+    shop.owner.execute("ALTER TABLE label DISABLE TRIGGER USER")
+    assert await apply(deployment, issues()) == "needs_sync"
+    assert await apply(deployment, issues(), adds_only=False) == "restore"
+
+
+async def test_a_capture_is_removed_only_with_the_option_and_no_replica_recreates_it(
+    deployment: Deployment, shop: Shop
+):
+    await deployment.sync(issues())
+    assert "not configured: sales" in (await deployment.sync({})).out
+    results = [await deployment.run("sync", "--drop-capture", "sales") for _ in range(2)]
+    assert [(each.code, "removed the capture" in each.out) for each in results] == [(0, True), (0, False)]
+    assert await apply(deployment, issues()) == "needs_sync"
+    assert fetch_value(shop.admin, "SELECT count(*) FROM pg_trigger WHERE tgrelid = 'issue'::regclass") == 0
+    assert await apply(deployment, issues(), adds_only=False) == "create"
+
+
+async def test_the_tenant_is_neither_dropped_nor_changed(deployment: Deployment):
+    await deployment.sync(issues(tenant="repository"))
+    results = [await apply(deployment, each, adds_only=False) for each in (issues(), issues(tenant="title"))]
+    assert results == ["rejected", "needs_option"]
+
+
+async def test_a_name_changes_its_kind_only_after_the_suggested_removal(deployment: Deployment):
+    table = {"sales": {"table": "app.issue", "columns": ["id"]}}
+    await deployment.sync(table)
+    for captures, name in ((issues(), "app.issue"), (table, "sales")):
+        blocked = await deployment.sync(captures)
+        assert (blocked.code, f"`relay capture remove {name}`" in blocked.err) == (0, True)
+        assert (await deployment.run("capture", "remove", name, "--user", "capture_owner")).code == 0
+        assert "created the capture sales" in (await deployment.run("sync")).out
+
+
+async def test_check_compares_templates_with_the_querys_columns(deployment: Deployment):
+    await deployment.sync(issues())
+    requests = {"sales.updated": {"body": {"name": "{$.titel}"}}}
+    content = {"destinations": {"search": SEARCH | {"requests": requests}}, "captures": issues()}
+    deployment.file.write_text(json.dumps(content))
+    assert "did you mean $.title?" in (await deployment.run("check")).out
+    offline = await deployment.run("check", "--offline")
+    assert (offline.code, "their sources and their columns (sales)" in offline.out) == (0, True)
+
+
+class TestLocks:
+    """The application holds `label`, and then writes to `issue`, which a sync locks first."""
+
+    WAITING = "SELECT count(*) FROM pg_locks WHERE relation = %s::regclass AND NOT granted"
+
+    async def test_a_transaction_that_uses_the_opposite_order_succeeds(self, deployment: Deployment, shop: Shop):
+        shop.writer.execute("SET statement_timeout = '20s'")
+        with shop.writer.transaction():
+            shop.writer.execute("INSERT INTO label VALUES (1)")
+            syncing = asyncio.ensure_future(apply(deployment, issues(), adds_only=False))
+            await eventually(lambda: fetch_value(shop.admin, self.WAITING, "label"))
+            await asyncio.to_thread(shop.writer.execute, "UPDATE issue SET views = 1")
+        assert await syncing == "create"
+
+    async def test_a_replica_leaves_a_busy_source_alone(self, deployment: Deployment, shop: Shop):
+        with shop.writer.transaction():
+            shop.writer.execute("INSERT INTO label VALUES (1)")
+            assert await apply(deployment, issues()) == "busy"
+        assert stored(shop)[0] == "none"
