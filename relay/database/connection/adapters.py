@@ -5,6 +5,7 @@ import re
 import struct
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
+from types import NoneType
 from typing import Any
 
 import psycopg
@@ -87,7 +88,15 @@ def _pack_text(texts: Sequence[str | None]) -> list[bytes]:
     return [packed[text] for text in texts]
 
 
-_ARRAYS: dict[type, _ArrayDumper] = {
+class _NullArrayDumper(Dumper):
+    """Encodes a list that is empty or contains only None. It is sent as text, so that the server infers its type."""
+
+    def dump(self, obj: list[None]) -> bytes:
+        return b"{%b}" % b",".join([b"NULL"] * len(obj))
+
+
+_ARRAYS: dict[type, Dumper] = {
+    NoneType: _NullArrayDumper(list),
     int: _ArrayDumper(1016, 20, lambda ints: [_NULL if n is None else _pack_int(8, n) for n in ints]),
     float: _ArrayDumper(1022, 701, lambda floats: [_NULL if x is None else _pack_float(8, x) for x in floats]),
     bool: _ArrayDumper(1000, 16, lambda bools: [_NULL if x is None else _TRUE if x else _FALSE for x in bools]),
@@ -95,15 +104,23 @@ _ARRAYS: dict[type, _ArrayDumper] = {
 }
 
 
+def _item_type(items: list[Any]) -> type:
+    """Returns the type of the first item that is not None."""
+    for item in items:
+        if item is not None:
+            return type(item)
+    return NoneType
+
+
 class _ListDumper(ListBinaryDumper):
-    """Selects a dumper from _ARRAYS by the type of the list's first item, and falls back to psycopg for other types."""
+    """Selects a dumper from _ARRAYS by the type of the list's items, and falls back to psycopg for other types."""
 
     def get_key(self, obj: list[Any], format: PyFormat) -> DumperKey:  # noqa: A002 - psycopg's name
-        kind = type(obj[0]) if obj else object
+        kind = _item_type(obj)
         return (list, kind) if kind in _ARRAYS else super().get_key(obj, format)
 
     def upgrade(self, obj: list[Any], format: PyFormat) -> Any:  # noqa: A002 - psycopg's name
-        return _ARRAYS.get(type(obj[0]) if obj else object) or super().upgrade(obj, format)
+        return _ARRAYS.get(_item_type(obj)) or super().upgrade(obj, format)
 
 
 class _TimestamptzLoader(Loader):

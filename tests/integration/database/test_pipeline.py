@@ -7,6 +7,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
+from relay.database.connection.adapters import adapters
 from relay.database.connection.pipeline import MAX_PREPARED, PipelineExecutor
 from relay.database.statements import Parameters
 from tests.support.queries import Connection, rows
@@ -42,6 +43,15 @@ async def test_each_statement_returns_its_own_rows(exchange: PipelineExecutor) -
 async def test_result_columns_are_accessible_by_name(exchange: PipelineExecutor) -> None:
     [[first], [second]] = await exchange.run([(b"SELECT 1 AS a, 2 AS b", {}), (b"SELECT 3 AS b, 4, 5, 6 AS a", {})])
     assert (first.a, first.b, second.a, second.b) == (1, 2, 6, 3)
+
+
+async def test_lists_arrive_unchanged_wherever_their_nulls_are(database: str) -> None:
+    samples = {b"int8": 2**40, b"float8": 1.5, b"bool": False, b"text": "NULL", b"bytea": b"1"}
+    async with await psycopg.AsyncConnection.connect(database, autocommit=True, context=adapters()) as session:
+        exchange = PipelineExecutor(session, prepare=True)
+        for kind, item in samples.items():
+            for value in ([], [None], [None, None], [item], [None, item], [item, None]):
+                assert await exchange.run([(ECHO + b"::%b[]" % kind, {"value": value})]) == [[(value,)]]
 
 
 async def test_parameter_type_can_change_between_executions(exchange: PipelineExecutor) -> None:
