@@ -72,7 +72,7 @@ def _cursor_callback(context: click.Context, parameter: click.Parameter, value: 
 async def show(context: click.Context, *, id_or_key: str, by_key: bool, content: bool, as_json: bool) -> None:
     """Show a job's details and explain why it has not been delivered.
 
-    The output starts with a summary and the receiver's latest response, followed by the delivery history.
+    For a failing job, the output starts with how often it has failed, when it is retried and when the relay gives up.
 
     You can look up a job by id, Relay-Sequence or idempotency key. A key can match multiple jobs, one per destination.
     Searching by key scans every job, newest first, and prints matches as they are found. Press Ctrl-C to stop the
@@ -82,25 +82,21 @@ async def show(context: click.Context, *, id_or_key: str, by_key: bool, content:
     Example: relay job show 4711
     """
     settings = await select_database(context)
-    max_attempts, destinations, separator = (
-        settings.max_attempts_by_destination(),
-        settings.destinations_without_secrets(),
-        "",
-    )
+    limits, destinations, separator = settings.retry_limits(), settings.destinations_without_secrets(), ""
     async with open_database(settings) as database:
         with ProgressDisplay() as progress:
             jobs = Jobs(database, actor=current_actor())
             async for matches in jobs.search(
                 id_or_key,
                 by_key=by_key,
-                attempt_limits=max_attempts,
+                attempt_limits=settings.max_attempts_by_destination(),
                 content=content,
                 in_id_order=as_json,
                 progress=progress,
             ):
                 for match in matches:
                     details = scope_job_commands(await add_request_preview(match, destinations, settings.database.name))
-                    progress.echo(output.as_json(details) if as_json else separator + job_text(details, max_attempts))
+                    progress.echo(output.as_json(details) if as_json else separator + job_text(details, limits))
                     separator = "\n"
 
 

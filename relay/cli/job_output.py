@@ -7,18 +7,20 @@ import click
 
 from relay.cli.output import format_capped, table
 from relay.cli.printing import OUTPUT_CONTEXT, scope_commands
+from relay.model.destination import RetryLimits
 from relay.model.endpoints import PREFIX, EndpointLabel, is_endpoint
 from relay.model.job_state import JobState
 from relay.operator.bulk.dead_letters import BEHIND_CAP, DeadLetterDetails
 from relay.operator.bulk.summary import JobSummary
 from relay.operator.jobs.dead_groups import DeadGroup
 from relay.operator.jobs.request import JobRequest
+from relay.operator.jobs.retry_outlook import describe_failures, describe_giving_up
 from relay.operator.jobs.search.listing import ListedJob
 from relay.operator.jobs.single import JobDetails
 from relay.operator.jobs.tail import EndedAttempt
 from relay.operator.jobs.timeline import ResponseGroup, collapse_timeline, group_responses, producer_trace_id
 from relay.operator.jobs.traces import span_search
-from relay.operator.timeline.wording import attempts_left, delivery_latency_s, format_elapsed, pruned_note, restart_note
+from relay.operator.timeline.wording import attempts_left, delivery_latency_s, format_elapsed, pruned_note
 from relay.rules.matching.discard import describe_discard
 from relay.rules.state_labels import state_label
 from relay.text.counts import pluralize
@@ -38,25 +40,27 @@ def scope_job_commands(details: JobDetails) -> JobDetails:
     return replace(details, why=why, timeline=timeline)
 
 
-def job_text(details: JobDetails, max_attempts: Mapping[str, int]) -> str:
+def job_text(details: JobDetails, retry_limits: Mapping[str, RetryLimits]) -> str:
     """Formats a job's summary, latest response, fields and history for `relay job show`.
 
-    `max_attempts` is the attempt limit per destination, from `Settings.max_attempts_by_destination`.
+    `retry_limits` comes from `Settings.retry_limits`.
     """
     job = details.job
     name = f"job {job.id} for {job.destination}" if job.destination else f"job {job.id}"
-    lines = [click.style(printable(f"{name}: {details.why}"), bold=True), ""]
+    destination = job.destination or ""
+    limits = retry_limits.get(PREFIX if is_endpoint(destination) else destination)
+    summary = "; ".join(filter(None, (describe_failures(job), details.why)))
+    lines = [click.style(printable(f"{name}: {summary}"), bold=True)]
+    if giving_up := describe_giving_up(job, limits):
+        lines.append(click.style(giving_up, bold=True))
+    lines.append("")
     responses = group_responses(job)
     if latest := next((request for request in reversed(job.story.requests) if request.outcome != "running"), None):
         body = responses.pop() if responses and latest.number in responses[-1].numbers else None
         status = latest.status or ("none" if latest.error else "not recorded")
         lines += [*_response_lines(f"latest response: {status}", body), ""]
     lines += table(
-        [
-            (f"  {name}", printable(str(value)))
-            for name, value in _job_fields(details, max_attempts)
-            if value is not None
-        ]
+        [(f"  {name}", printable(str(value))) for name, value in _job_fields(details, limits) if value is not None]
     )
     lines += [*_wait_lines(job), *_history_lines(details)]
     for group in responses:
@@ -93,10 +97,10 @@ def request_body_text(request: JobRequest) -> str | None:
     return None if request.body is None else printable(request.body) or "no body"
 
 
-def _job_fields(details: JobDetails, max_attempts: Mapping[str, int]) -> list[tuple[str, object]]:
-    job, story, request = details.job, details.job.story, details.request
-    destination = job.destination or ""
-    limit = job.max_attempts or max_attempts.get(PREFIX if is_endpoint(destination) else destination)
+def _job_fields(details: JobDetails, limits: RetryLimits | None) -> list[tuple[str, object]]:
+    job, request = details.job, details.request
+    limit = job.max_attempts or (limits and limits.policy.max_attempts)
+    uncounted = " (not every request uses an attempt)" if job.story.has_uncounted_requests else ""
     is_waiting, due = job.status in {"pending", "blocked"}, format_time(job.run_at)
     return [
         ("status", state_label(job.status, job.attempts).text.lower()),
@@ -106,10 +110,9 @@ def _job_fields(details: JobDetails, max_attempts: Mapping[str, int]) -> list[tu
         ("Relay-Sequence", job.sequence if job.sequence != job.id else None),
         ("request", request and request_line(request)),
         ("idempotency key", job.idempotency_key),
-        ("attempts left", attempts_left(job.attempts, limit) if is_waiting and limit else None),
+        ("attempts left", attempts_left(job.attempts, limit) + uncounted if is_waiting and limit else None),
         ("priority", job.priority),
         ("due", due if is_waiting and f"scheduled for {due}" not in details.why else None),
-        ("planned attempt", f"{format_time(story.planned_at)}, after early tries" if story.is_next_early else None),
         ("expires", format_time(job.expires_at) if job.expires_at else None),
         ("extra header", "Relay-Redrive: true" if job.redrive else None),
         ("rules", "none apply, because the job was replayed or redriven" if job.revived and job.expires_at else None),
@@ -147,21 +150,20 @@ def _history_lines(details: JobDetails) -> list[str]:
     # Skip the timeline entry without a timestamp: it describes the current state, which the summary already shows.
     for entry in collapse_timeline(details.job, [moment for moment in details.timeline if moment.at]):
         first, last = entry.moments[0], entry.moments[-1]
-        event = entry.event + (f" ({entry.attempts})" if entry.attempts else "")
         rows.append(
             (
                 f"  {format_time(first.at)}",
                 "-" if last.duration_s is None else format_elapsed(last.duration_s),
                 printable(last.replica or "-"),
                 "-" if last.trace_id in seen_traces else str(last.trace_id),
-                printable(event) + (f", last at {format_time(last.at)}" if last is not first else ""),
+                printable(entry.event) + (f", last at {format_time(last.at)}" if last is not first else ""),
             )
         )
         seen_traces.add(last.trace_id)
     if all(row[3] == "-" for row in rows[1:]):
         rows = [(*row[:3], row[4]) for row in rows]
-    notes = (pruned_note(details.job.story), restart_note(details.job.story))
-    return ["", *table(rows), *(f"  {note}" for note in notes if note)]
+    note = pruned_note(details.job.story)
+    return ["", *table(rows), *([f"  {note}"] if note else [])]
 
 
 def jobs_text(jobs: Sequence[ListedJob]) -> str:
@@ -250,7 +252,7 @@ def _dead_letter_row(job: JobSummary) -> tuple[str, ...]:
 
 def dead_letter_text(dead_letter: DeadLetterDetails) -> str:
     """Formats a dead letter like `relay job show`, and adds the number of later jobs that it blocks."""
-    text = job_text(dead_letter, max_attempts={})
+    text = job_text(dead_letter, retry_limits={})
     if dead_letter.behind is None:
         return text
     return f"{text}\n\n  later jobs blocked: {format_capped(dead_letter.behind, BEHIND_CAP)}"

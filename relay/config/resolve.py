@@ -64,7 +64,7 @@ def resolve_destination(
         name=name,
         **credentials.resolve(name, settings, path, problems, needs_sdk=not offline),
         proxy=_resolve_proxy(settings, (*path, "proxy"), problems),
-        retry=_retry_policy(settings.retry),
+        retry=resolve_retry(settings.retry),
         early_off_by=_keys_disabling_early_tries(settings.retry),
         statuses=model.StatusRules(settings.success_statuses, settings.rate_limit_statuses),
         retention=model.DestinationRetention(**settings.retention.model_dump()),
@@ -74,7 +74,8 @@ def resolve_destination(
     )
 
 
-def _retry_policy(section: Retry) -> model.RetryPolicy:
+def resolve_retry(section: Retry) -> model.RetryPolicy:
+    """Converts a `retry` section."""
     return model.RetryPolicy(**section.model_dump(exclude={"early"}), early=not _keys_disabling_early_tries(section))
 
 
@@ -140,7 +141,7 @@ def resolve_endpoints(section: EndpointsSection, problems: list[KeyProblem]) -> 
     template = model.Destination(
         name="endpoints",
         url="",
-        retry=_retry_policy(section.retry),
+        retry=resolve_retry(section.retry),
         tls=model.Tls(**section.tls.model_dump(), contents=(("ca_file", file_digest(ca_file)),) if ca_file else ()),
         **{key: getattr(section, key) for key in _ENDPOINT_TEMPLATE_FIELDS},
     )

@@ -18,6 +18,7 @@ from relay.config.resolve import (
     resolve_destination,
     resolve_endpoints,
     resolve_requests,
+    resolve_retry,
     resolve_tokens,
     resolve_wake_token,
 )
@@ -183,10 +184,19 @@ class Settings(BaseSettings):
         ]
         return [(path, dsn.get_secret_value()) for path, dsn in dsns if dsn]
 
+    def retry_limits(self) -> dict[str, model.RetryLimits]:
+        """Returns the retry limits by destination name. Endpoints share one entry, keyed by their name prefix."""
+        limits = {
+            name: model.RetryLimits(resolve_retry(section.retry), section.max_age_s)
+            for name, section in self.destinations.items()
+        }
+        if self.endpoints.is_present:
+            limits[PREFIX] = model.RetryLimits(resolve_retry(self.endpoints.retry), self.endpoints.discard_after_s)
+        return limits
+
     def max_attempts_by_destination(self) -> dict[str, int]:
-        """Returns `max_attempts` by destination name. Endpoints share one entry, keyed by the endpoint name prefix."""
-        max_attempts = {name: section.retry.max_attempts for name, section in self.destinations.items()}
-        return max_attempts | ({PREFIX: self.endpoints.retry.max_attempts} if self.endpoints.is_present else {})
+        """Returns `max_attempts` by destination name, with the same keys as `retry_limits`."""
+        return {name: limits.policy.max_attempts for name, limits in self.retry_limits().items()}
 
     def destinations_without_secrets(self) -> dict[str, model.Destination]:
         """Returns partial destinations with only the request templates and key suffix, so that no secret is needed."""

@@ -38,6 +38,14 @@ class RetryPolicy:
 
 
 @dataclass(frozen=True, slots=True)
+class RetryLimits:
+    """The settings that end a job's retries: the attempts in `policy`, and the age at which the job expires."""
+
+    policy: RetryPolicy
+    max_age_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class StatusRules:
     """The settings `success_statuses` and `rate_limit_statuses`. If `success` is empty, any 2xx is a success."""
 

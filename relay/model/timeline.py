@@ -74,6 +74,11 @@ class DeliveryHistory:
         return [request for request in self.requests if request.outcome == "failed"]
 
     @property
+    def has_uncounted_requests(self) -> bool:
+        """Whether any request did not count as an attempt."""
+        return not all(request.used_attempt for request in self.requests)
+
+    @property
     def is_next_early(self) -> bool:
         """Whether the next request is an early try: an uncounted retry before the planned attempt."""
         return bool(self.next_request_at and self.planned_at and self.next_request_at < self.planned_at)

@@ -47,11 +47,6 @@ class TimelineRow:
             return self.moments[0].event
         return f"{wording.request_range(self.requests)} {wording.describe_outcome(self.requests[0])}"
 
-    @property
-    def attempts(self) -> str | None:
-        """The attempt numbers of the row's requests, as text, or None if the row has no requests."""
-        return wording.attempts_used(self.requests) if self.requests else None
-
 
 @dataclass(frozen=True, slots=True)
 class ResponseGroup:

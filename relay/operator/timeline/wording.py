@@ -58,15 +58,9 @@ def request_range(requests: Sequence[SentRequest]) -> str:
     return f"request {first}" if first == last else f"requests {first} {'and' if last == first + 1 else 'to'} {last}"
 
 
-def attempts_used(requests: Sequence[SentRequest]) -> str:
-    """Returns the attempt numbers of consecutive requests, such as `attempts 1 to 4, plus 8 uncounted requests`."""
-    used = [request for request in requests if request.used_attempt]
-    if not used:
-        return "not counted as an attempt" if len(requests) == 1 else "not counted as attempts"
-    first, last = used[0].attempt, used[-1].attempt
-    attempts = f"attempt {first}" if len(used) == 1 else f"attempts {first} {'and' if len(used) == 2 else 'to'} {last}"
-    uncounted = len(requests) - len(used)
-    return f"{attempts}, plus {pluralize(uncounted, 'uncounted request')}" if uncounted else attempts
+def describe_attempt(request: SentRequest) -> str:
+    """Returns which attempt a request used, such as `attempt 3`."""
+    return f"attempt {request.attempt}" if request.used_attempt else "not counted as an attempt"
 
 
 def attempts_left(used: int, limit: int) -> str:

@@ -14,6 +14,7 @@ from relay.model.discard import ALL_REASONS, REDRIVABLE_REASONS
 from relay.model.endpoints import ALL_ENDPOINTS, is_endpoint
 from relay.model.finding import OUTAGE_CODES
 from relay.operator.bulk.dead_letters import excludes_endpoints
+from relay.operator.jobs.retry_outlook import describe_failures, describe_giving_up
 from relay.operator.jobs.search.query import WAITING
 from relay.operator.jobs.selection import resolve_range
 from relay.operator.jobs.tail import BATCH_SIZE
@@ -259,13 +260,16 @@ class OutboxPages(Pages):
         """Shows one job."""
         view = await self._service.job(parse_int(request.path_params["id"], "id"), session.role)
         job = view.shown.job
+        limits = self._service.retry_limits(job.destination or "")
         return self._templating.page(
             session,
             "job.html",
             view=view,
             entries=collapse_timeline(job, view.shown.timeline),
             responses=group_responses(job),
-            max_attempts=job.max_attempts or self._service.max_attempts(job.destination or ""),
+            max_attempts=job.max_attempts or (limits and limits.policy.max_attempts),
+            failures=describe_failures(job),
+            giving_up=describe_giving_up(job, limits),
             due_retries=await load_due_retry_buttons(self._service.database, [job]),
             trace_id=producer_trace_id(job),
             is_partial_search=request.query_params.get("partial") == "1",

@@ -14,7 +14,7 @@ from relay.database.connection.errors import INVALID_VALUE_ERRORS
 from relay.database.connection.invalid_text import translate_text_errors
 from relay.database.connection.pool import Database
 from relay.endpoints.summary import EndpointSummary
-from relay.model.destination import Destination, Role
+from relay.model.destination import Destination, RetryLimits, Role
 from relay.model.endpoints import PREFIX, EndpointPolicy, is_endpoint
 from relay.model.finding import Finding
 from relay.model.portal import PortalPolicy
@@ -153,7 +153,9 @@ class AdminService:
         self.name = name
         self.tenants = Tenants(database, name, endpoints, portal)
         self.has_endpoints = endpoints is not None
-        self._endpoint_max_attempts = {} if endpoints is None else {PREFIX: endpoints.template.retry.max_attempts}
+        self._endpoint_limits = (
+            {} if endpoints is None else {PREFIX: RetryLimits(endpoints.template.retry, endpoints.discard_after_s)}
+        )
         self._viewer_payloads = viewer_payloads
         self.replica = replica
         self._database = database
@@ -306,9 +308,9 @@ class AdminService:
         registered = await Destinations(self._database).registered()
         return next((entry.topics for entry in registered if entry.name == destination), ())
 
-    def max_attempts(self, destination: str) -> int | None:
-        """Returns the attempt limit of a destination or endpoint, or None if it is not configured on this replica."""
-        return self._max_attempts_by_destination().get(PREFIX if is_endpoint(destination) else destination)
+    def retry_limits(self, destination: str) -> RetryLimits | None:
+        """Returns the retry limits of a destination or endpoint, or None if it is not configured on this replica."""
+        return self._retry_limits().get(PREFIX if is_endpoint(destination) else destination)
 
     async def find_by_id(self, text: str) -> list[ListedJob]:
         """Returns a list containing the job whose id or Relay-Sequence is `text`, or an empty list if there is none."""
@@ -450,10 +452,14 @@ class AdminService:
     def _dead_letters(self, actor: str = "") -> DeadLetters:
         return DeadLetters(self._database, actor=actor, max_ages_s=self._max_ages_s())
 
-    def _max_attempts_by_destination(self) -> dict[str, int]:
+    def _retry_limits(self) -> dict[str, RetryLimits]:
         return {
-            name: destination.retry.max_attempts for name, destination in self._destinations.items()
-        } | self._endpoint_max_attempts
+            name: RetryLimits(destination.retry, destination.max_age_s)
+            for name, destination in self._destinations.items()
+        } | self._endpoint_limits
+
+    def _max_attempts_by_destination(self) -> dict[str, int]:
+        return {name: limits.policy.max_attempts for name, limits in self._retry_limits().items()}
 
     def _max_ages_s(self) -> dict[str, float]:
         return {

@@ -192,7 +192,7 @@ def _marks(requests: Sequence[SentRequest], axis: Axis) -> list[Mark]:
             x = axis.positions[request.ended_at]
             label = _status_label(request) if request is group[0] and x <= max_label_x else ""
             max_label_x = x - _STATUS_LABEL_SPACING if label else max_label_x
-            title = f"request {request.number} {wording.describe_outcome(request)}; {wording.attempts_used([request])}"
+            title = f"request {request.number} {wording.describe_outcome(request)}; {wording.describe_attempt(request)}"
             kind = request.outcome if request.used_attempt else f"{request.outcome} free"
             marks.append(Mark(x, kind, f"{title}; {format_time(request.ended_at)}", label))
     return marks[::-1]

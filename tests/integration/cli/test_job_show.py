@@ -37,7 +37,7 @@ async def test_job_show_command_prints_the_waiting_reason_then_the_job_fields_an
 
     [*_, attempt, forgotten] = (await relay("job", "show", str(head))).out.splitlines()
     assert attempt.split()[2:6] == ["250", "ms", "r1-0badcafe", TRACE]
-    assert attempt.endswith("  request 1 failed: 503 Service Unavailable (attempt 3)")
+    assert attempt.endswith("  request 1 failed: 503 Service Unavailable")
     assert forgotten == "  up to 2 other requests are no longer stored"
 
 
@@ -48,7 +48,7 @@ async def test_job_show_command_prints_the_latest_response_first_and_only_once(
     for claim in (1, 2):
         await record_failure(connection, job, "503 Service Unavailable", claim=claim, response=b"try \x1b[31mlater\n")
     shown = (await relay("job", "show", str(job))).out
-    assert shown.splitlines()[2:4] == ["  latest response: 503", "  try \\x1b[31mlater\\n"]
+    assert shown.splitlines()[3:5] == ["  latest response: 503", "  try \\x1b[31mlater\\n"]
     assert [shown.count(each) for each in ("mlater", "next retry", "retrying", "attempts left    10 of 12")] == [1] * 4
 
 
@@ -72,17 +72,35 @@ async def test_stored_successful_response_is_shown_as_the_latest_response(
     assert (await relay("job", "show", str(job))).out.splitlines()[2:4] == ["  latest response: 202", "  queued"]
 
 
-async def test_replayed_job_shows_attempt_numbers_only_in_its_timeline(
-    relay: Relay, insert: Insert, connection: Connection
-) -> None:
+async def test_replayed_job_lists_each_delivery(relay: Relay, insert: Insert, connection: Connection) -> None:
     job = await insert(**DONE | {"attempts": "1"}, redrive="true", revived="true")
     await connection.execute(
         "INSERT INTO outbox.delivery (job_id, attempt, delivered_at) VALUES (%s, 1, '2026-01-01 00:00Z')", (job,)
     )
     top, _, history = (await relay("job", "show", str(job))).out.partition("EVENT")
     assert ("attempt" in top, "redriven" in top) == (False, False)
-    assert history.count("(attempt 1)") == 2
-    assert "attempt numbers restart at 1 after a replay" in history
+    assert ("request 1 succeeded" in history, "request 2 succeeded" in history) == (True, True)
+
+
+async def test_failing_job_leads_with_its_failures_its_next_retry_and_when_the_relay_gives_up(
+    relay: Relay, insert: Insert, connection: Connection
+) -> None:
+    job = await insert(
+        attempts="3", claims="9", run_at="now() + interval '90 min 30 s'", planned_at="now() + interval '2 h'"
+    )
+    for claim in range(1, 10):
+        await record_failure(connection, job, "503 Service Unavailable", claim=claim)
+    await connection.execute("UPDATE outbox.attempt SET attempt = least(claim, 4)")
+    shown = (await relay("job", "show", str(job))).out
+    assert shown.splitlines()[:2] == [
+        f"job {job} for billing: failed 9 times; next retry in 1 h 30 min; last error: 503 Service Unavailable",
+        "the relay gives up in 1 d 9 h at the earliest",
+    ]
+    assert "attempts left    9 of 12 (not every request uses an attempt)" in shown
+    assert ("planned attempt" in shown, "uncounted" in shown) == (False, False)
+    story = (await relay("job", "show", str(job), "--json")).json["job"]["story"]
+    assert story["planned_at"] > story["next_request_at"]
+    assert [request["used_attempt"] for request in story["requests"]] == [True] * 3 + [False] * 6
 
 
 async def test_job_timeline_is_in_chronological_order(relay: Relay, insert: Insert, connection: Connection) -> None:

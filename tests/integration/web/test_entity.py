@@ -71,7 +71,16 @@ async def test_timeline_draws_the_next_request_and_the_timer_to_the_right_of_the
         float(re.findall(rf'class="{kind}" x1?="([\d.]+)%', page)[0]) for kind in ("now", "mark next", "mark timer")
     )
     assert now < following < timer
-    assert "(early try) Next planned attempt:" in words(page)
+    assert "<title>early try at " in page
+    assert ("planned attempt" in words(page), "uncounted" in words(page)) == (False, False)
+
+
+async def test_job_page_leads_with_the_failures_the_next_retry_and_when_the_relay_gives_up(viewer, connection):
+    ids = await record_incident(connection, repaired=False)
+    page = words(await read(viewer, f"/admin/jobs/{ids['order.paid']}"))
+    assert re.search(
+        r"Failed \d+ times\. Next retry in [^.]+\. The relay gives up in [^.]+ at the earliest\. Block", page
+    )
 
 
 async def test_search_box_and_entity_keys_in_lists_link_to_the_entity_page(viewer, connection):

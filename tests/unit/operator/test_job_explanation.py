@@ -1,14 +1,16 @@
 """The text that explains each state of a job to an operator."""
 
 import dataclasses
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from relay.endpoints.explanation import EndpointCondition
-from relay.model.job_state import FailedAttempt, Holder, JobState, LastOperation
+from relay.model.destination import RetryLimits, RetryPolicy
+from relay.model.job_state import EarlierDelivery, FailedAttempt, Holder, JobState, LastOperation
 from relay.model.timeline import DeliveryHistory, SentRequest
 from relay.operator.jobs.explanation import explain_endpoint_job, explain_job
+from relay.operator.jobs.retry_outlook import describe_failures, describe_giving_up
 from relay.rules.diagnosis.destination_condition import Condition
 from relay.rules.diagnosis.expired_leases import LEASE_ADVICE
 
@@ -219,3 +221,60 @@ def test_job_discarded_for_a_deleted_or_forbidden_endpoint_suggests_no_redrive(r
 def test_expired_endpoint_job_mentions_endpoints_discard_after_s() -> None:
     text = explain(destination="ep.1", status="discarded", finished_at=AT, discard_reason="expired")
     assert "because it was older than endpoints.discard_after_s" in text
+
+
+FAILED = SentRequest(1, "failed", AT, AT, 1, used_attempt=True, status=503)
+DELIVERED = dataclasses.replace(FAILED, outcome="delivered", status=204)
+# The second attempt is due in 10 s, and the third and fourth follow after 20 s and 80 s.
+RETRYING = dataclasses.replace(PLAIN, attempts=1, due_in_s=10.0, story=DeliveryHistory([FAILED]))
+FOUR_ATTEMPTS = RetryPolicy(max_attempts=4)
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, "failed once"),
+        ({"story": DeliveryHistory()}, None),
+        ({"story": DeliveryHistory([FAILED] * 50, forgotten_requests=3)}, "failed at least 50 times"),
+        ({"story": DeliveryHistory([FAILED, DELIVERED])}, None),
+        ({"story": DeliveryHistory([FAILED, DELIVERED, FAILED, FAILED])}, "failed 2 times"),
+        ({"status": "discarded"}, None),
+    ],
+)
+def test_failures_are_counted_since_the_latest_delivery(changes, expected):
+    assert describe_failures(dataclasses.replace(RETRYING, **changes)) == expected
+
+
+@pytest.mark.parametrize(
+    ("changes", "max_age_s", "ending"),
+    [
+        ({}, None, "in 1 min 50 s at the earliest"),
+        (
+            {"story": DeliveryHistory([FAILED], planned_at=AT + timedelta(minutes=1))},
+            None,
+            "2 min 50 s at the earliest",
+        ),
+        ({"max_attempts": 2}, None, "in 10 s at the earliest"),
+        ({"attempts": 7, "due_in_s": -5.0}, None, "if the next attempt fails"),
+        ({"expires_at": AT + timedelta(seconds=20)}, 40.0, "in 30 s, when the job expires"),
+        ({}, 40.0, "in 50 s, when the job expires"),
+        ({"created_at": AT - timedelta(hours=1), "scheduled_at": AT}, 40.0, "in 50 s, when the job expires"),
+        ({"created_at": AT - timedelta(hours=1)}, 40.0, "has expired, so the relay will discard it"),
+        ({}, 3600.0, "in 1 min 50 s at the earliest"),
+        ({"revived": True}, 40.0, "in 1 min 50 s at the earliest"),
+    ],
+)
+def test_relay_gives_up_at_the_last_attempt_or_when_the_job_expires(changes, max_age_s, ending):
+    text = describe_giving_up(dataclasses.replace(RETRYING, **changes), RetryLimits(FOUR_ATTEMPTS, max_age_s))
+    assert (text or "").endswith(ending)
+
+
+def test_giving_up_is_not_predicted_for_an_unknown_destination_a_dead_letter_or_a_refused_resend():
+    refused = dataclasses.replace(
+        RETRYING,
+        earlier_deliveries=[EarlierDelivery(1, AT, 204, 0.1)],
+        story=DeliveryHistory([DELIVERED, dataclasses.replace(FAILED, status=409)]),
+    )
+    assert describe_giving_up(RETRYING, None) is None
+    assert describe_giving_up(dataclasses.replace(RETRYING, status="dead"), RetryLimits(FOUR_ATTEMPTS)) is None
+    assert describe_giving_up(refused, RetryLimits(FOUR_ATTEMPTS)) is None

@@ -76,11 +76,11 @@ def test_pruned_requests_are_counted(stored, attempts, claims, missing):
 def test_identical_failures_are_grouped_with_the_attempts_they_used():
     job = replace(DONE, attempts=3, claims=5, stored=failed(1, 2, 3, 3))
     assert [
-        (wording.request_range(each), wording.attempts_used(each))
-        for each in wording.group_failures(number_requests(job))
+        (wording.request_range(group), [wording.describe_attempt(request) for request in group])
+        for group in wording.group_failures(number_requests(job))
     ] == [
-        ("requests 1 to 4", "attempts 1 and 2, plus 2 uncounted requests"),
-        ("request 5", "attempt 3"),
+        ("requests 1 to 4", ["attempt 1", "attempt 2", *["not counted as an attempt"] * 2]),
+        ("request 5", ["attempt 3"]),
     ]
 
 
