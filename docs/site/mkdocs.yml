@@ -98,6 +98,7 @@ nav:
       - Deployment:
           - docs/deploy/installing.md
           - docs/deploy/same-container.md
+          - docs/deploy/cron.md
           - docs/deploy/database.md
           - docs/deploy/managed-postgresql.md
           - schema/README.md

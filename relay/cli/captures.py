@@ -14,7 +14,7 @@ from relay.cli import output
 from relay.cli.groups import SuggestingGroup
 from relay.cli.lists import ListResult, print_list
 from relay.cli.multidb.targets import run_on_all, select_database
-from relay.cli.options import add_options, destination_option, dry_run_option, json_option, not_blank
+from relay.cli.options import SEND_AGAIN_EPILOG, add_options, destination_option, dry_run_option, json_option, not_blank
 from relay.cli.printing import print_notice, scope_commands
 from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
 from relay.config import Settings
@@ -238,7 +238,7 @@ async def example(context: click.Context, *, table: str, user: str | None) -> No
         click.echo(printable_json(await tables.example_payload(owned)))
 
 
-@capture.command()
+@capture.command(epilog=SEND_AGAIN_EPILOG)
 @_table_and_user
 @destination_option
 @click.option("--all", "to_all", is_flag=True, help="Send to every subscriber, including customer endpoints.")

@@ -15,6 +15,7 @@ from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
     JOB_ID,
     LIMIT,
+    SEND_AGAIN_EPILOG,
     add_options,
     bulk_options,
     discard_reason_option,
@@ -146,7 +147,7 @@ async def show(context: click.Context, *, job_id: int, as_json: bool) -> None:
     click.echo(output.as_json(details) if as_json else dead_letter_text(details))
 
 
-@dead.command()
+@dead.command(epilog=SEND_AGAIN_EPILOG)
 @add_options(*_CHANGE_OPTIONS)
 @discard_reason_option(
     REDRIVABLE_REASONS, "Select jobs discarded for this reason instead of dead letters. Scans the entire table."

@@ -6,6 +6,7 @@ from relay.cli import output
 from relay.cli.multidb.kept_pauses import KeptPauses
 from relay.cli.multidb.targets import run_on_all, select_database, targets_all
 from relay.cli.options import (
+    SEND_AGAIN_EPILOG,
     add_options,
     by_option,
     destination_argument,
@@ -125,7 +126,7 @@ async def pause(
     return code
 
 
-@click.command()
+@click.command(epilog=SEND_AGAIN_EPILOG)
 @destination_argument
 @click.option("--now", is_flag=True, help="Also skip any circuit breaker or Retry-After delay.")
 @add_options(dry_run_option, by_option, why_option)

@@ -15,6 +15,7 @@ from relay.cli.lists import IncrementalPrinter, ListResult, print_list, print_re
 from relay.cli.multidb.targets import select_database, targets_all
 from relay.cli.options import (
     JOB_ID,
+    SEND_AGAIN_EPILOG,
     add_options,
     bulk_options,
     discard_reason_option,
@@ -230,7 +231,7 @@ def _page_notices(page: JobPage, selection: Selection, *, has_payload_filter: bo
         yield f"{reason}; continue with {database}--cursor {page.cursor}"
 
 
-@job.command()
+@job.command(epilog=SEND_AGAIN_EPILOG)
 @add_options(ids_argument, tenant_option, *filter_options("inserted"), error_option)
 @click.option("--all", "everything", is_flag=True, help="Select all jobs that are waiting for a retry.")
 @click.option("--reset-attempts", is_flag=True, help="Also give each job a full set of new attempts.")

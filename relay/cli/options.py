@@ -16,6 +16,9 @@ from relay.text.times import parse_duration, parse_time
 
 Option = Callable[[Any], Any]
 
+#: Ends the help of each command that sends a job again. Click does not wrap a paragraph that starts with `\b`.
+SEND_AGAIN_EPILOG = "\b\nTo choose a command, see docs/operate/README.md#send-a-job-again"
+
 
 class _LimitType(click.IntRange):
     """The type of --limit: any positive integer, clamped to PostgreSQL's maximum bigint."""

@@ -7,6 +7,7 @@ import click
 from relay.cli import output
 from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
+    SEND_AGAIN_EPILOG,
     by_option,
     dry_run_option,
     json_option,
@@ -20,7 +21,7 @@ from relay.operator.bulk.route import Routed
 from relay.operator.bulk.route import route as route_unrouted
 
 
-@click.command()
+@click.command(epilog=SEND_AGAIN_EPILOG)
 @topic_option
 @click.option("--force", is_flag=True, help="Also route jobs that may arrive after a newer job of their entity.")
 @dry_run_option

@@ -6,7 +6,7 @@ or selects the server, database or user: without it, the relay would connect dif
 
 from urllib.parse import unquote
 
-# docs/deploy/database.md has the same lists.
+# docs/reference/database.md has the same lists.
 RAILS_PARAMETERS = frozenset(
     {
         "advisory_locks",

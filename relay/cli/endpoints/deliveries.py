@@ -8,7 +8,7 @@ from relay.cli import output
 from relay.cli.endpoints import text
 from relay.cli.endpoints.common import change_options, name_argument, open_for_endpoint, require_job_of_endpoint
 from relay.cli.lists import limit_notices
-from relay.cli.options import LIMIT, add_options, json_option, since_option, topic_option
+from relay.cli.options import LIMIT, SEND_AGAIN_EPILOG, add_options, json_option, since_option, topic_option
 from relay.cli.printing import print_notice
 from relay.cli.runner import async_command
 from relay.operator.endpoints import history, retrying
@@ -80,7 +80,7 @@ async def jobs(
         print_notice(notice)
 
 
-@click.command()
+@click.command(epilog=SEND_AGAIN_EPILOG)
 @name_argument
 @click.argument("job_id", metavar="[ID]", required=False, type=click.IntRange(min=1))
 @change_options

@@ -10,6 +10,7 @@ import click
 from relay.cli import output
 from relay.cli.endpoints.common import change_options, name_argument, open_for_endpoint, require_job_of_endpoint
 from relay.cli.options import (
+    SEND_AGAIN_EPILOG,
     add_options,
     dry_run_option,
     ids_argument,
@@ -31,7 +32,7 @@ from relay.operator.endpoints.resending_delivered import DeliveredRange, preview
 from relay.text.counts import pluralize
 
 
-@click.command()
+@click.command(epilog=SEND_AGAIN_EPILOG)
 @name_argument
 @ids_argument
 @since_option("dead-lettered (with --delivered: inserted or first delivered)")

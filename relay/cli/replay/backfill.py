@@ -7,7 +7,15 @@ import click
 
 from relay.cli import output
 from relay.cli.multidb.targets import select_database
-from relay.cli.options import add_options, complete_destination, json_option, since_option, topic_option, why_option
+from relay.cli.options import (
+    SEND_AGAIN_EPILOG,
+    add_options,
+    complete_destination,
+    json_option,
+    since_option,
+    topic_option,
+    why_option,
+)
 from relay.cli.printing import print_notice, scope_commands
 from relay.cli.progress import ProgressDisplay
 from relay.cli.runner import async_command, current_actor, open_database, stop_on_signal
@@ -56,7 +64,7 @@ class _Removed:
     removed: int
 
 
-@click.command()
+@click.command(epilog=SEND_AGAIN_EPILOG)
 @click.argument("new", metavar="NEW", shell_complete=complete_destination)
 @click.option("--from", "source", metavar="OTHER", help="Destination to copy jobs from.")
 @click.option("--force", is_flag=True, help="Copy jobs that will arrive out of order or may be meant only for OTHER.")

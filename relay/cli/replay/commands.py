@@ -11,6 +11,7 @@ from relay.cli.lists import ListResult, print_list
 from relay.cli.multidb.targets import select_database
 from relay.cli.options import (
     LIMIT,
+    SEND_AGAIN_EPILOG,
     add_options,
     by_option,
     dry_run_option,
@@ -33,7 +34,7 @@ from relay.text.counts import pluralize
 _replay_id_argument = click.argument("replay_id", metavar="ID", type=click.IntRange(1, MAX_ID))
 
 
-@click.group(cls=SuggestingGroup, invoke_without_command=True)
+@click.group(cls=SuggestingGroup, invoke_without_command=True, epilog=SEND_AGAIN_EPILOG)
 @add_options(*filter_options("delivered"))
 @click.option("--limit", type=LIMIT, help="Maximum number of jobs to replay, starting with the oldest delivery.")
 @click.option(

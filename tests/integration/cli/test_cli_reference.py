@@ -9,6 +9,7 @@ import pytest
 from relay.cli import main
 from tests.integration.cli.command_tree import commands
 from tests.integration.cli.running import CONFIGURATION, Relay
+from tests.support.markdown import inline_code, table
 from tools.generators.cli_reference import PAGE, render_cli_reference
 
 
@@ -24,6 +25,21 @@ def test_commands_have_examples_and_options_have_help_texts() -> None:
         assert path.split()[-1] in example[1]
         for option in command.params:
             assert isinstance(option, click.Argument) or option.help, f"{path} {option.name}"
+
+
+def test_exactly_the_commands_in_the_table_for_sending_a_job_again_link_to_it() -> None:
+    listed = {
+        re.sub(r" (--|[A-Z]).*", "", code)
+        for row in table("docs/operate/README.md", "Situation")
+        for code in inline_code(row[1])
+        if code.startswith("relay ")
+    }
+    linked = {
+        path
+        for path, command in (commands(main.main) | {"relay replay": main.main.commands["replay"]}).items()
+        if "docs/operate/README.md#send-a-job-again" in command.get_help(click.Context(command))
+    }
+    assert linked == listed
 
 
 async def test_cli_reference_contains_the_help_text(run_relay: Relay) -> None:

@@ -10,7 +10,7 @@ from tests.support.queries import column, one
 from tests.support.schema.captured import Shop, fetch_value
 from tests.support.schema.rows import connected
 
-POLICIES = snippet("docs/deploy/database.md", "sql policies")
+POLICIES = snippet("docs/reference/database.md", "sql policies")
 SCHEDULE = "SELECT outbox.schedule(%s, 'a', now(), '{}', tenant => %s)"
 STORE = """
 SELECT outbox.store_timer(json_populate_record(NULL::outbox.timer, json_build_object(

@@ -19,7 +19,7 @@ from tests.support.moves import MOVE_SQL
 from tests.support.postgres import Postgres
 from tests.support.waiting import eventually
 
-PAGE = "docs/deploy/database.md"
+PAGE = "docs/reference/database.md"
 ORDERS = "CREATE TABLE orders (id int PRIMARY KEY)"
 ORDER = """
 INSERT INTO outbox.job (topic, destination, payload) VALUES ('order.paid', 'shop', '{{}}');

@@ -164,7 +164,7 @@ def test_documented_failover_dsn_lists_two_hosts_and_requires_read_write(tmp_pat
 
 async def test_documented_row_security_policies_restrict_producers_but_not_the_relay(connection: Connection) -> None:
     async with connection.transaction(force_rollback=True):
-        await connection.execute(snippet(DATABASE, "sql policies").encode())
+        await connection.execute(snippet("docs/reference/database.md", "sql policies").encode())
         await connection.execute("SET LOCAL ROLE outbox_producer")
         await connection.execute("INSERT INTO outbox.job (topic, payload) VALUES ('order.paid', '{}') RETURNING id")
         with pytest.raises(psycopg.errors.InsufficientPrivilege):

@@ -1,4 +1,4 @@
-"""The deployment examples in docs/deploy/small.md: Procfile, Docker Compose, systemd and cron."""
+"""The deployment examples in docs/deploy/small.md (Procfile, Docker Compose and systemd) and docs/deploy/cron.md."""
 
 import asyncio
 import json
@@ -40,9 +40,9 @@ class Machine:
     folder: Path
     variables: dict[str, str]
 
-    def example(self, name: str) -> str:
+    def example(self, name: str, page: str = PAGE) -> str:
         """Returns a code block of the guide, with its paths replaced by the test's paths."""
-        return snippet(PAGE, name).replace("/opt/relay/bin", str(BIN)).replace("/etc/relay", str(self.folder))
+        return snippet(page, name).replace("/opt/relay/bin", str(BIN)).replace("/etc/relay", str(self.folder))
 
     def environment(self, **variables: str) -> dict[str, str]:
         """Returns an environment in which programs find this checkout's `relay` command."""
@@ -145,7 +145,7 @@ async def test_systemd_unit_command_sets_up_an_empty_database(machine: Machine, 
 async def test_cron_job_delivers_silently_and_the_watch_script_alerts_only_before_the_first_run(
     machine: Machine, receiver: Receiver
 ) -> None:
-    *settings, line = machine.example("cron").splitlines()
+    *settings, line = machine.example("cron", "docs/deploy/cron.md").splitlines()
     watch = "sh", "-c", "sleep() { :; }; " + machine.example("watch")
     assert (await machine.run(BIN / "relay", "sync", **machine.variables)).returncode == 0
     alarm = await machine.run(*watch, **machine.variables)

@@ -327,7 +327,7 @@ async def test_replay_resends_jobs_in_order_with_the_same_idempotency_keys(shop:
     await shop.insert()
     await shop.insert()
     keys = [each.key for each in await shop.delivered()]
-    await shop.type(snippet(OPERATE, "replay"))
+    await shop.type(re.sub(" +#.*", "", snippet("docs/operate/replay.md", "replay")))
     again = (await shop.receiver.wait_for(4))[2:]
     assert [(each.key, each.headers["Relay-Redrive"]) for each in again] == [(key, "true") for key in keys]
     await until(shop.connection, "SELECT bool_and(ended_at IS NOT NULL) FROM outbox.replay")

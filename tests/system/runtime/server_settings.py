@@ -80,7 +80,7 @@ VALUES = {
     "restrict_nonsystem_relation_kind": ("foreign-table",),
     "search_path": ("nowhere", "outbox"),
     "seq_page_cost": ("0", "1000"),
-    "session_replication_role": ("local",),  # docs/deploy/database.md rules out `replica`
+    "session_replication_role": ("local",),  # docs/reference/database.md rules out `replica`
     "statement_timeout": (_TIMEOUT,),
     "stats_fetch_consistency": ("snapshot", "none"),
     "synchronous_commit": ("off", "remote_apply"),

@@ -107,7 +107,7 @@ def same(result, *, gate=False):
 
 @same(result=True, gate=True)
 async def the_manuals_policy(way):
-    return await way.is_refused(snippet("docs/deploy/database.md", "sql policies"))
+    return await way.is_refused(snippet("docs/reference/database.md", "sql policies"))
 
 
 @same(([2, 2], ["expired", "done"] * 2), gate=True)

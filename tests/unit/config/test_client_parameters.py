@@ -136,7 +136,7 @@ def test_no_libpq_parameter_is_ignored() -> None:
     ("client", "names"), [("Rails", RAILS_PARAMETERS), ("Prisma", PRISMA_PARAMETERS), ("Supabase", SUPABASE_PARAMETERS)]
 )
 def test_documentation_lists_the_ignored_parameters(client: str, names: frozenset[str]) -> None:
-    [row] = re.findall(rf"^\| {client} \|.*", (ROOT / "docs/deploy/database.md").read_text(), re.MULTILINE)
+    [row] = re.findall(rf"^\| {client} \|.*", (ROOT / "docs/reference/database.md").read_text(), re.MULTILINE)
     assert set(re.findall(r"`(\w+)`", row)) == names
 
 
