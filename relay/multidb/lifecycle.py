@@ -1,6 +1,17 @@
 """The state machine that decides when a replica connects to a database and when it disconnects. No I/O.
 
-docs/design/databases.md has the table of states and transitions.
+| State    | Replica activity                    | Next state                                                       |
+|----------|-------------------------------------|------------------------------------------------------------------|
+| asleep   | Disconnected                        | queued when woken; due at visit time                             |
+| refused  | Disconnected after a failure        | due after a delay                                                |
+| due      | Waiting for a visit permit          | visiting                                                         |
+| visiting | Checking for work                   | queued with work; asleep without; refused on failure             |
+| queued   | Waiting for a wake permit           | opening                                                          |
+| opening  | Opening the pool and rechecking     | awake with work; otherwise closing                               |
+| awake    | Delivering                          | draining when idle, refused, stopping or at the end of its turn  |
+| draining | Finishing requests and rechecking   | closing                                                          |
+| closing  | Releasing the pool and permit       | As for visiting, or due without a response                       |
+| ended    | No longer serving the database      | None                                                             |
 
 A *work check* is the query that finds out whether a database has work. A *visit* is a brief connection to a sleeping
 database to run that check. To visit a database or to keep it awake, the replica needs a *permit* from one of the

@@ -2,6 +2,7 @@
 
 import json
 import re
+import textwrap
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -10,6 +11,16 @@ import yaml
 from tests.support.chart.helm import CHART
 
 _TABLE = re.compile(r"(<!-- values -->\n).*?(<!-- end of values -->)", re.DOTALL)
+# These values mean what they do in every chart, so the README lists only their names and defaults.
+_STANDARD = frozenset({
+    "affinity", "annotations", "behavior", "className", "commonAnnotations", "commonLabels", "extraEnvFrom",
+    "extraVolumeMounts", "extraVolumes", "fullnameOverride", "hostnames", "imagePullSecrets", "interval", "labels",
+    "maxReplicas", "maxUnavailable", "metricRelabelings", "minReadySeconds", "minReplicas", "nameOverride",
+    "nodeSelector", "parentRefs", "port", "priorityClassName", "pullPolicy", "relabelings", "revisionHistoryLimit",
+    "scrapeTimeout", "tolerations", "type",
+})  # fmt: skip
+# These have a standard name, but need an explanation.
+_SPECIAL = frozenset({"dashboard.labels", "portal.port", "serviceAccount.annotations", "setup.annotations", "web.port"})
 
 
 def documented() -> dict[str, str]:
@@ -51,8 +62,18 @@ def _leaves(values: object, path: str) -> Iterator[str]:
 def readme() -> str:
     """Returns the text of the chart's README.md with an up-to-date table of values."""
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
-    rows = "".join(f"| `{path}` | {_written(_at(defaults, path))} | {text} |\n" for path, text in documented().items())
-    table = f"| Value | Default | Description |\n|---|---|---|\n{rows}"
+    values = {path: (_written(_at(defaults, path)), text) for path, text in documented().items()}
+    standard = {
+        path: default
+        for path, (default, _) in values.items()
+        if path.rpartition(".")[2] in _STANDARD and path not in _SPECIAL
+    }
+    rows = "".join(
+        f"| `{path}` | {default} | {text} |\n" for path, (default, text) in values.items() if path not in standard
+    )
+    names = ", ".join(f"`{path}` ({default})" if default else f"`{path}`" for path, default in standard.items())
+    rest = textwrap.fill(f"These values have their usual meaning, with any default in parentheses: {names}.", 120)
+    table = f"| Value | Default | Description |\n|---|---|---|\n{rows}\n{rest}\n"
     return _TABLE.sub(lambda found: found[1] + table + found[2], (CHART / "README.md").read_text())
 
 

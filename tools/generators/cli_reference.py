@@ -16,7 +16,7 @@ _WIDTH = 98
 
 # Many commands share these options, so the page describes them once.
 _COMMON = ("--database", "--json", "--by", "--why", "--dry-run", "--yes", "--destination", "--topic", "--entity",
-           "--tenant", "--error", "--exact-error", "--rate", "--user")  # fmt: skip
+           "--tenant", "--error", "--exact-error", "--rate", "--user", "--since")  # fmt: skip
 
 #: An option's usage, such as `--why TEXT`, and its description.
 HelpRecord = tuple[str, str]
@@ -96,6 +96,8 @@ def _render_sections(
     shortened = copy.copy(command)
     shortened.params = [option for option in command.params if option not in common]
     shortened.add_help_option = False
+    if parent and isinstance(shortened, click.Group):
+        shortened.commands = {}  # each subcommand's own section follows, and starts with the same summary
     section = f"## `{context.command_path}`\n\n```text\n{shortened.get_help(context)}\n```\n"
     if common:
         section += f"\nCommon options: {', '.join(f'`{option.opts[0]}`' for option in common)}\n"

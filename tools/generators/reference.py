@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from relay.config import Settings
+from relay.config.secrets import REFERENCE_SYNTAX
 from relay.config.value_types import YEAR_S
 from tests.support.markdown import ROOT, inline_code, table
 from tests.support.settings_schema import schema_with_descriptions
@@ -22,7 +23,7 @@ Settings of type *seconds* accept a number or a duration, such as `30s`, `1.5h`,
 `ms`, `s`, `m`, `h`, `d` and `w`. Durations also work in environment variables and Helm values. Unless noted otherwise,
 the value must be greater than 0 and at most one year.
 
-`{env: NAME}` and `{file: PATH}` are [secret references](#secret-references).
+A *reference* is `{env: NAME}` or `{file: PATH}`, and [keeps a secret out of the file](#secret-references).
 
 This page is generated from the source code by `make generate`.
 """
@@ -42,42 +43,32 @@ An unknown variable that starts with `RELAY_` is an error, unless the configurat
 sets it for a Service.
 
 Avoid the `RELAY_` prefix for your own variables, because a later release may add a setting with the same name. It is an
-error to reference a variable that also overrides another setting. For example, a destination with
-`url: {env: RELAY_PORTAL_URL}` is rejected, because that variable sets `portal.url`. Rename the variable to fix the
-error. There is no conflict if the setting references its own variable, as in `portal: {url: {env: RELAY_PORTAL_URL}}`.
+error to reference another setting's variable, as in a destination with `url: {env: RELAY_PORTAL_URL}`.
 
 ## Secret references
 
-A secret reference keeps a secret out of the configuration file. `{env: NAME}` reads the secret from an environment
-variable, and `{file: PATH}` reads it from a file. Relative paths are resolved from the working directory. The relay
-never prints these secrets.
+`{env: NAME}` reads a secret from an environment variable, and `{file: PATH}` reads it from a file. Relative paths are
+resolved from the working directory. The relay never prints these secrets.
 
-## Reload the configuration without a restart
-
-A running replica [reloads](../deploy/rollouts.md#reload-the-configuration-without-a-restart) most settings when the
-configuration file or a referenced file changes. If the new configuration contains an error, the replica keeps the
-current configuration, but still picks up rotated secret files that the current configuration references.
+A running replica [reloads](../deploy/rollouts.md#reload-the-configuration-without-a-restart) most referenced files when
+they change.
 """
 
 _RULES = """\
 ## Validation rules
 
-The relay checks these constraints between settings when it loads the configuration:
+In addition to the constraints in the tables, the relay checks these when it loads the configuration:
 
-- `replica.lease_s` must be more than 5 s longer than every `deadline_s`. The same applies to `replica.drain_s`, if set.
-- If you set `replica.drain_s`, it must leave time to record the final outcomes before `replica.termination_grace_s`
-  ends: 10 s or half of the grace period, whichever is less.
-- `retry.base_s` must not exceed `retry.cap_s`.
-- `signed: true` requires `secrets` or `signatures`, and `signed: false` allows neither.
+- If you set `replica.drain_s`, it must be more than 5 s longer than every `deadline_s`. It must also leave time to
+  record the final outcomes before `replica.termination_grace_s` ends: 10 s or half of the grace period, whichever is
+  less.
+- `signed: false` allows neither `secrets` nor `signatures`.
 - A header can be set by only one of `headers`, `signatures` and `auth`.
 - `httpx` cannot be combined with `auth`.
-- An `http://` URL requires `insecure_http: true`, unless the host is a loopback address.
 - `tls.client_key_file` requires `tls.client_certificate_file`.
-- The `Authorization` and `Cookie` headers must use secret references.
 - `endpoints` requires `keys` and `topics`, and `collect_disabled_s` must not exceed `discard_after_s`.
 - `portal.port` must differ from `web.port`.
 - You can use `{database}` in `key_suffix` or in a `requests` path or query only if `databases` is set.
-- `when` and `otherwise` require each other.
 - The `relay.ping` entry in `requests` cannot use DELETE, `when`, or an entity or tenant field. With PUT or PATCH,
   it requires a path that no other entry uses.
 """
@@ -98,20 +89,15 @@ The configuration file uses YAML 1.2:
 
 - **Configuration and schema files** can be UTF-8, UTF-16 or UTF-32. **Secret files** must be UTF-8 without NUL bytes.
   A byte order mark (BOM), any line endings, and leading or trailing blank lines are accepted in all of these files.
-- **Non-breaking spaces and invisible characters** in the configuration file are reported with their line and column,
-  unless they are inside quotes or comments.
 - **`secrets`, bearer tokens, dashboard tokens, URLs and headers** are trimmed of leading and trailing spaces and
   invisible characters.
 - **Passwords, client secrets and `signatures` keys** keep their spaces, because they can contain any character.
-  `relay check` warns about surrounding spaces and invisible characters. It also warns about a BOM, which other systems
-  may treat as part of the secret.
+  `relay check` warns about surrounding spaces and invisible characters.
 - **Certificates and private keys** must be PEM files in UTF-8, with an optional BOM and LF or CRLF line endings.
-  `relay check` reports files that are UTF-16, binary, indented or missing line breaks. It also checks the database's
-  TLS files and the files named by `SSL_CERT_FILE` and `OTEL_*`. A destination's private key must not have a passphrase.
+  A destination's private key must not have a passphrase.
 - **The libpq password file and service file** must be UTF-8 without a BOM, which `relay check` verifies.
 
-Secrets in environment variables follow the same rules as secrets in files. The relay removes only the first BOM, so
-if a secret really starts with U+FEFF, write that character twice.
+Secrets in environment variables follow the same rules as secrets in files.
 """
 
 _CREDENTIALS = """\
@@ -171,7 +157,7 @@ destinations:
 
 _OF_ALL_SECONDS = [("exclusiveMinimum", 0), ("maximum", YEAR_S)]
 _MAX_REPEATED_WORDS = 10
-_TYPES = {"boolean": "`true`, `false`"}
+_TYPES = {"boolean": "`true`, `false`", REFERENCE_SYNTAX: "reference"}
 
 Schema = Mapping[str, Any]
 #: A table row: a setting's key, type, default and description.
@@ -247,7 +233,8 @@ def _rows(section: Schema, sections: Mapping[str, Schema], prefix: str, above: s
             kind, below = ("list of mappings", "[].") if "items" in schema else ("mapping", ".NAME." if named else ".")
             meaning = schema.get("description", sections[name]["description"]).replace("\n", " ")
             yield above + key, kind + _variable(prefix, key), "", meaning
-            yield from _rows(sections[name], sections, "", f"{above}{key}{below}")
+            if prefix + key.upper() != "RELAY_ENDPOINTS_RETRY":  # its row refers to the identical `defaults.retry`
+                yield from _rows(sections[name], sections, "", f"{above}{key}{below}")
             continue
         default = "**required**" if key in required else _default(schema)
         meaning = schema["description"].replace("\n", " ")
@@ -282,7 +269,7 @@ def _type(schema: Schema) -> str:
         return f"list of {_type(schema['items'])}"
     if name == "object":
         return f"name: {_type(schema['additionalProperties'])}"
-    return _TYPES.get(name, name) + _bounds(schema)
+    return _TYPES.get(name, name).replace(f", {REFERENCE_SYNTAX}", " or reference") + _bounds(schema)
 
 
 def _bounds(schema: Schema) -> str:

@@ -24,8 +24,6 @@ FILES = {
     "shop/views.py": "views",
     "config/urls.py": "urls",
     "relay.yaml": "configuration",
-    "conftest.py": "conftest",
-    "test_webhooks.py": "test",
 }
 
 # The setup that the page assumes the application already has.

@@ -26,11 +26,6 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
 
 
 @pytest.mark.long
-def test_documented_pytest_example_passes_in_the_example_project(project: Shop) -> None:
-    assert "1 passed" in project.run(project.block("pytest"))
-
-
-@pytest.mark.long
 def test_django_dumpdata_omits_the_job_model(project: Shop) -> None:
     """Uses the model from docs/produce/django.md, and a database user that may not read jobs."""
     code = snippet("docs/produce/django.md", "model")

@@ -19,15 +19,10 @@ async def session(installation, connection, receiver):
     return found
 
 
-async def test_documented_commands_find_a_failing_job_pause_delivery_and_retry_the_job(session):
+async def test_documented_commands_find_a_failing_job_and_retry_it(session):
     await session.fail(await session.insert("orders:42", -1))
     listed, shown = await session.follow(JOBS, "find")
     assert ("4711" in listed, "422 Unprocessable" in shown) == (True, True)
-    await session.follow(JOBS, "pause")
-    assert await rows(session.connection, "SELECT verb FROM outbox.operation ORDER BY id DESC LIMIT 2") == [
-        ("resume",),
-        ("pause",),
-    ]
     session.receiver.responder = accept
     await session.follow(JOBS, "retry")
     await session.reach("done")

@@ -57,9 +57,7 @@ def _javascript(tmp_path: Path) -> Verified:
     return verified
 
 
-@pytest.fixture(
-    params=["python library", "python by hand", pytest.param("javascript", marks=pytest.mark.needs("node"))]
-)
+@pytest.fixture(params=["python library", pytest.param("javascript", marks=pytest.mark.needs("node"))])
 def verified(request: pytest.FixtureRequest, tmp_path: Path) -> Verified:
     """The `verified` function of one documented example."""
     return _javascript(tmp_path) if request.param == "javascript" else _python(request.param)

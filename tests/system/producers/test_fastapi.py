@@ -3,12 +3,11 @@
 from typing import Any
 
 import httpx
-import psycopg
 import pytest
 
-from tests.support.doc_examples.producers import jobs, tenants
+from tests.support.doc_examples.producers import jobs
 from tests.support.markdown import blocks
-from tests.system.producers.drivers import driver_url, exec_page
+from tests.system.producers.drivers import driver_url
 
 SCOPE = ', scope="function"'
 
@@ -18,7 +17,7 @@ async def test_failed_commit_returns_500_only_with_a_function_scoped_dependency(
     shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch, scope: str, status: int
 ) -> None:
     monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
-    code, _ = blocks("docs/produce/fastapi.md", "python")
+    [code] = blocks("docs/produce/fastapi.md", "python")
     assert SCOPE in code
     page: dict[str, Any] = {"__name__": "page"}
     exec(code.replace(SCOPE, scope), page)  # noqa: S102
@@ -30,19 +29,3 @@ async def test_failed_commit_returns_500_only_with_a_function_scoped_dependency(
     assert paid.status_code == 200
     assert refused.status_code == status
     assert {job[2] for job in jobs(shop_owner)} == {"orders:42"}
-
-
-async def test_fastapi_example_sets_the_tenant_to_the_orders_customer(
-    shop: str, shop_owner: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("DATABASE_URL", driver_url(shop, "postgresql+psycopg"))
-    page = exec_page("fastapi")
-    with psycopg.connect(shop, autocommit=True) as connection:
-        connection.execute("ALTER TABLE orders ADD customer_id bigint DEFAULT 7")
-        try:
-            async with httpx.AsyncClient(transport=httpx.ASGITransport(page["app"]), base_url="http://shop") as client:
-                await client.post("/orders/42/ship")
-        finally:
-            page["engine"].dispose()
-            connection.execute("ALTER TABLE orders DROP customer_id")
-    assert tenants(shop_owner) == ["7", "7"]

@@ -14,7 +14,6 @@ def test_metrics_doc_lists_exactly_the_defined_metrics() -> None:
             [each.name],
             [prometheus_name(each.name, each.unit, each.kind)],
             each.kind,
-            [each.unit] if each.unit else "–",
             [*each.labels] or "–",
         ]
         for each in (*INSTRUMENTS, *HISTOGRAMS)

@@ -37,13 +37,11 @@ if (process.argv[2] === "pg") {
   const pool = new pg.Pool({ max: 1 });
   await inSpan(() => page.pay(pool, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.pay(pool, 13, "19.99"));
-  await page.create(pool, created);
   await pool.end();
 } else if (process.argv[2] === "drizzle") {
   const db = drizzle(new pg.Pool({ max: 1 }));
   await inSpan(() => page.payWithDrizzle(db, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithDrizzle(db, 13, "19.99"));
-  await page.createWithDrizzle(db, created);
   await db.$client.end();
 } else if (process.argv[2] === "sequelize") {
   const { PGDATABASE, PGUSER, PGHOST: host, PGPORT: port } = process.env;
@@ -52,12 +50,15 @@ if (process.argv[2] === "pg") {
   page.defineModels(sequelize);
   await inSpan(() => page.payWithSequelize(sequelize, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithSequelize(sequelize, 13, "19.99"));
-  await page.createWithSequelize(sequelize, created);
   await sequelize.close();
 } else {
   const knex = Knex({ client: "pg", connection: {} });
   await inSpan(() => page.payWithKnex(knex, 42, "19.99", page.currentTraceparent()));
   await refused(() => page.payWithKnex(knex, 13, "19.99"));
-  await page.createWithKnex(knex, created);
   await knex.destroy();
 }
+
+// Only pg has a bulk example.
+const bulkPool = new pg.Pool({ max: 1 });
+await page.create(bulkPool, created);
+await bulkPool.end();
