@@ -38,6 +38,7 @@ BENCHMARKS = {
     "recurring": Benchmark("pages read per job of a recurring entity while vacuum is held back", "storage.recurring"),
     "tracing": Benchmark("tracing overhead, in a backlog and at 100 jobs per second", "replica.tracing"),
     "capture": Benchmark("overhead of change data capture on the application's statements", "produce.capture"),
+    "query": Benchmark("a query capture's write cost, comparison rate and latency", "query.run"),
     "httpx": Benchmark("cost per job with and without the httpx setting", "replica.http_clients"),
     "tenants": Benchmark("cost of 100,000 endpoints of 20,000 tenants, with 10% of them broken", "tenants.run"),
     "databases": Benchmark("cost of serving 32 databases from one replica; requires the git history", "multidb.run"),

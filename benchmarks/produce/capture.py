@@ -26,7 +26,7 @@ _ROWS = 10_000
 # Single-row updates get more rounds, because their rounds are short and vary more.
 _SINGLE_ROW_ROUND_FACTOR = 20
 _ROWS_PER_ROUND = 12
-_TABLE = b"""
+TABLE = b"""
 CREATE ROLE writer LOGIN;
 CREATE ROLE producer LOGIN IN ROLE writer, outbox_producer;
 INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}');
@@ -66,7 +66,7 @@ SELECT count(*), sum(hashtextextended(concat_ws(' ', topic, entity_key, payload:
 """
 
 
-class _Writer:
+class Writer:
     """A writer's session. Each measurement returns the backend's CPU time per row in µs."""
 
     def __init__(self, connection: psycopg.Connection) -> None:
@@ -91,14 +91,14 @@ class _Writer:
         return 1e6 * spent_s / rows
 
 
-def _alternate(writers: Mapping[str, _Writer], run_round: Callable[[_Writer], float], rounds: int) -> dict[str, float]:
-    """Returns each variant's median cost over `rounds` rounds, rotating which variant runs first."""
+def alternate(writers: Mapping[str, Writer], run_round: Callable[[Writer], float], rounds: int, ratio: tuple[str, str] = ("capture", "by_hand")) -> dict[str, float]:
+    """Returns each variant's median cost, and the ratio of two variants. The variants take turns to run first."""
     names = list(writers)
     orders = (names[number % len(names) :] + names[: number % len(names)] for number in range(rounds))
     spent = [{name: run_round(writers[name]) for name in order} for order in orders]
     return {
         **{f"{name}_us": round(statistics.median(each[name] for each in spent), 1) for name in names},
-        "ratio": round(statistics.median(each["capture"] / each["by_hand"] for each in spent), 2),
+        "ratio": round(statistics.median(each[ratio[0]] / each[ratio[1]] for each in spent), 2),
     }
 
 
@@ -119,17 +119,17 @@ def _costs(major: str, rounds: int) -> dict[str, dict[str, float]]:
         postgres = stack.enter_context(Postgres(sandbox, tcp=True, options=OPTIONS, binaries=binaries))
         asyncio.run(migrate(postgres.create_database("shop")))
         with psycopg.connect(postgres.dsn("shop")) as connection:
-            connection.execute(_TABLE)
+            connection.execute(TABLE)
         writers = {}
         for side, (role, trigger) in _SIDES.items():
             dsn = postgres.create_database(side, template="shop")
             with psycopg.connect(dsn) as connection:
                 connection.execute(trigger)
-            writers[side] = _Writer(stack.enter_context(psycopg.connect(dsn, user=role, autocommit=True)))
-        _alternate(writers, _Writer.one_row, 3)  # warm up the catalog and plan caches
+            writers[side] = Writer(stack.enter_context(psycopg.connect(dsn, user=role, autocommit=True)))
+        alternate(writers, Writer.one_row, 3)  # warm up the catalog and plan caches
         found = {
-            "one_row": _alternate(writers, _Writer.one_row, _SINGLE_ROW_ROUND_FACTOR * rounds),
-            "10000_rows": _alternate(writers, _Writer.all_rows, rounds),
+            "one_row": alternate(writers, Writer.one_row, _SINGLE_ROW_ROUND_FACTOR * rounds),
+            "10000_rows": alternate(writers, Writer.all_rows, rounds),
         }
         _check_jobs(postgres, writers["capture"].written)
         return found

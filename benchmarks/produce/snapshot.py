@@ -3,11 +3,8 @@
 The run fails unless every row produces exactly one job.
 """
 
-import re
 import time
-from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from pprint import pp
 
 import psycopg
@@ -16,6 +13,7 @@ from benchmarks.catalog import Figures
 from benchmarks.kit.counting_receiver import fetch_arrivals, receiver
 from benchmarks.kit.installations import running_replica, temp_installation
 from benchmarks.kit.jobs import DESTINATION, connect, fetch_row
+from benchmarks.kit.memory import status_kib
 from tests.support.installation import Installation
 from tests.support.program import environment_with
 from tests.support.waiting import eventually
@@ -47,14 +45,6 @@ class Peaks:
     backlog: int = 0
 
 
-def _kib(pid: int, field: str) -> int:
-    """Returns a memory field of /proc/PID/status in KiB, or 0 if the process has exited."""
-    with suppress(OSError):
-        if found := re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text()):
-            return int(found[1])
-    return 0
-
-
 async def send(
     installation: Installation, connection: psycopg.Connection, table: str, peaks: Peaks, kill_at: float | None = None
 ) -> None:
@@ -65,8 +55,8 @@ async def send(
         if not command.is_alive:
             return True
         sent, waiting, sessions = fetch_row(connection, _PROGRESS, table)
-        peaks.command = max(peaks.command, _kib(command.process.pid, "VmHWM"))
-        peaks.session = max(peaks.session, 0, *(_kib(pid, "RssAnon") for pid in sessions))
+        peaks.command = max(peaks.command, status_kib(command.process.pid, "VmHWM"))
+        peaks.session = max(peaks.session, 0, *(status_kib(pid, "RssAnon") for pid in sessions))
         peaks.backlog = max(peaks.backlog, waiting)
         return kill_at is not None and sent >= kill_at
 

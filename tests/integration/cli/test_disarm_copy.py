@@ -82,6 +82,7 @@ async def test_disarm_copy_truncates_every_table_except_migration_operation_and_
         "operation",
         "current_strict_mode",
         "capture_record",
+        "query_capture",
         *always_empty,
         *unused,
     }
