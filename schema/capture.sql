@@ -85,6 +85,7 @@ BEGIN
         CREATE SEQUENCE outbox_capture.last_id MINVALUE -9223372036854775808 CYCLE;
         -- Any earlier captures were removed with DROP SCHEMA outbox_capture.
         UPDATE outbox.capture_record SET removed_at = statement_timestamp() WHERE removed_at IS NULL;
+        UPDATE outbox.query_capture SET removed_at = statement_timestamp() WHERE removed_at IS NULL;
     END IF;
 
     -- A replaced table is recorded under the name that it was captured with. A logical replication subscriber gets these

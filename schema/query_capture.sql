@@ -68,7 +68,8 @@ BEGIN
            coalesce(t.unwatched, '{}'), coalesce(c.error, s.error), coalesce(c.error_since, s.error_since), c.is_held,
            (SELECT n.noted_at FROM outbox.capture_note n WHERE n.capture = c.name ORDER BY n.noted_at LIMIT 1),
            (SELECT count(*)
-              FROM (SELECT FROM outbox.capture_document d WHERE d.capture = c.name AND d.problem IS NOT NULL LIMIT 1000) p),
+              FROM (SELECT FROM outbox.capture_document d
+                     WHERE d.capture = c.name AND d.problem IS NOT NULL LIMIT 1000) p),
            coalesce(s.scans, '[]')
       FROM outbox.query_capture c
      CROSS JOIN LATERAL (
@@ -78,8 +79,8 @@ BEGIN
             WHERE g.is_for_rows AND NOT g.is_working) t
      CROSS JOIN LATERAL (
            SELECT min(o.error) AS error, min(o.error_since) AS error_since,
-                  jsonb_agg(to_jsonb(o) - 'progress' || jsonb_build_object('waits_for', r.waits_for) ORDER BY o.started_at)
-                      AS scans
+                  jsonb_agg(to_jsonb(o) - 'progress' || jsonb_build_object('waits_for', r.waits_for)
+                            ORDER BY o.started_at) AS scans
              FROM outbox.capture_scan o
              LEFT JOIN outbox.running_capture_scans(c) r USING (kind, destination)
             WHERE o.capture = c.name) s
@@ -87,8 +88,8 @@ BEGIN
 END
 $$;
 
--- Creates, changes or repairs a query capture, and starts a comparison if documents may be outdated. The caller must own
--- the sources, and should first lock those whose triggers change; see outbox.begin_query_change.
+-- Creates, changes or repairs a query capture, and starts a comparison if documents may be outdated. The caller must
+-- own the sources, and should first lock those whose triggers change; see outbox.begin_query_change.
 CREATE FUNCTION outbox.capture_query(name text, definition jsonb) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -123,8 +124,6 @@ CREATE FUNCTION outbox.begin_query_change(name text, is_removal boolean) RETURNS
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    -- A new capture has no row to lock, and concurrent grants on the schema outbox_query would fail.
-    PERFORM pg_advisory_xact_lock(hashtextextended('outbox.query_capture', 0));
     PERFORM outbox.lock_own_query_capture(name);
     IF is_removal THEN
         DELETE FROM outbox.capture_document d WHERE d.capture = name;
@@ -145,7 +144,8 @@ BEGIN
     PERFORM outbox.begin_query_change(name, is_removal => true);
     earlier := outbox.lock_own_query_capture(name);
     DELETE FROM outbox.capture_scan s WHERE s.capture = name;
-    UPDATE outbox.query_capture c SET removed_at = now(), error = NULL, error_since = NULL, failed_at = NULL, is_held = false
+    UPDATE outbox.query_capture c
+       SET removed_at = now(), error = NULL, error_since = NULL, failed_at = NULL, is_held = false
      WHERE c.name = earlier.name;
     PERFORM outbox.drop_query_reader(name);
     PERFORM outbox.replace_note_functions(name, NULL);
@@ -165,6 +165,7 @@ DECLARE
     capture outbox.query_capture;
     owns_tables boolean;
 BEGIN
+    -- Its lock also serializes changes to captures that have no row yet, and the grants on the schema outbox_query.
     PERFORM outbox.prepare_capture();
     SELECT * INTO capture
       FROM outbox.query_capture c WHERE c.name = lock_own_query_capture.name AND c.removed_at IS NULL FOR UPDATE;
@@ -175,7 +176,8 @@ BEGIN
     IF NOT (coalesce(owns_tables, false)
             OR coalesce(pg_has_role(caller, to_regrole(quote_ident(capture.login)), 'USAGE'), owns_tables IS NULL)) THEN
         RAISE EXCEPTION 'the query capture "%" belongs to another user', name
-            USING ERRCODE = 'insufficient_privilege', HINT = 'Connect as the owner of its sources, or choose another name.';
+            USING ERRCODE = 'insufficient_privilege',
+                  HINT = 'Connect as the owner of its sources, or choose another name.';
     END IF;
     RETURN capture;
 END
@@ -219,17 +221,20 @@ BEGIN
     VALUES (name, definition, caller, CASE WHEN has_tenant THEN timestamptz 'infinity' END)
         ON CONFLICT ON CONSTRAINT query_capture_pkey DO UPDATE
        SET definition = excluded.definition, login = excluded.login, error = NULL, error_since = NULL, failed_at = NULL,
-           batch_size = DEFAULT, is_held = c.is_held OR (is_changed AND has_tenant) IS TRUE, removed_at = NULL,
+           batch_size = DEFAULT, is_held = (earlier.is_held OR is_changed AND has_tenant) IS TRUE, removed_at = NULL,
            recorded_until = CASE WHEN c.removed_at IS NULL THEN c.recorded_until ELSE excluded.recorded_until END;
     UPDATE outbox.capture_scan s SET error = NULL, error_since = NULL, failed_at = NULL WHERE s.capture = name;
 
     IF earlier.name IS NULL THEN
-        INSERT INTO outbox.capture_scan (capture, kind) VALUES (name, CASE WHEN has_tenant THEN 'record' ELSE 'compare' END)
-            ON CONFLICT DO NOTHING;
+        DELETE FROM outbox.capture_scan s WHERE s.capture = name;
+        INSERT INTO outbox.capture_scan (capture, kind)
+        VALUES (name, CASE WHEN has_tenant THEN 'record' ELSE 'compare' END);
     ELSIF earlier.definition - 'removed_columns' <> definition - 'removed_columns'
-          OR EXISTS (SELECT FROM outbox.query_triggers(name, definition) g WHERE g.is_for_rows AND NOT g.is_working) THEN
+          OR EXISTS (SELECT FROM outbox.query_triggers(name, definition) g
+                      WHERE g.is_for_rows AND NOT g.is_working) THEN
         -- A running scan has compared its earlier batches under the old conditions.
-        UPDATE outbox.capture_scan s SET progress = DEFAULT, examined = 0 WHERE s.capture = name AND s.finished_at IS NULL;
+        UPDATE outbox.capture_scan s SET progress = DEFAULT, examined = 0
+         WHERE s.capture = name AND s.finished_at IS NULL;
         PERFORM outbox.request_comparison(name);
     END IF;
     PERFORM outbox.replace_note_functions(name, definition);

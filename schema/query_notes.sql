@@ -33,7 +33,8 @@ BEGIN
     RETURN QUERY
     SELECT quote_ident(s.item ->> 'schema') || '.' || quote_ident(s.item ->> 'table'), l.item ->> 'column',
            quote_ident(l.item #>> '{to,0}') || '.' || quote_ident(l.item #>> '{to,1}'), l.item #>> '{to,2}'
-      FROM jsonb_array_elements(definition -> 'sources') AS s (item), jsonb_array_elements(s.item -> 'links') AS l (item);
+      FROM jsonb_array_elements(definition -> 'sources') AS s (item),
+           jsonb_array_elements(s.item -> 'links') AS l (item);
 END
 $$;
 
@@ -151,7 +152,8 @@ DECLARE
     kept regproc[] := '{}';
     obsolete regproc;
 BEGIN
-    FOR source IN SELECT DISTINCT g.source AS name, g.columns, g.function_name FROM outbox.query_triggers(name, definition) g
+    FOR source IN
+        SELECT DISTINCT g.source AS name, g.columns, g.function_name FROM outbox.query_triggers(name, definition) g
     LOOP
         -- A format whose argument qualifies the columns. quote_ident does not know the keywords of PL/pgSQL.
         SELECT string_agg(format('CASE WHEN num_nulls(%%1$s"%1$s") = 0 THEN concat(%%1$s"%1$s") END',
@@ -161,7 +163,8 @@ BEGIN
         EXECUTE format(
             'CREATE OR REPLACE FUNCTION outbox_capture.%1$I() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER '
             'SET search_path = pg_catalog, pg_temp SET datestyle = ISO SET intervalstyle = iso_8601 '
-            'SET extra_float_digits = 1 SET lc_monetary = "C" SET debug_print_plan = off SET exit_on_error = off AS %2$L; '
+            'SET extra_float_digits = 1 SET lc_monetary = "C" SET debug_print_plan = off SET exit_on_error = off '
+            'AS %2$L; '
             -- Whoever creates a partition needs this privilege.
             'GRANT EXECUTE ON FUNCTION outbox_capture.%1$I TO PUBLIC',
             source.function_name,

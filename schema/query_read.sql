@@ -50,7 +50,8 @@ $$;
 
 -- Converts texts to the type of a relation's column, and returns them as key texts. It omits nulls and the texts that
 -- are invalid for that type, because no row can match them. The inner `coalesce` reduces a domain to its base type.
-CREATE FUNCTION outbox.convert_query_values(definition jsonb, relation text, column_name text, texts text[]) RETURNS text[]
+CREATE FUNCTION outbox.convert_query_values(definition jsonb, relation text, column_name text, texts text[])
+    RETURNS text[]
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -61,7 +62,10 @@ BEGIN
         'SELECT pg_catalog.to_jsonb(pg_catalog.unnest(coalesce(%L, ARRAY(SELECT coalesce(r.%I, NULL) FROM %s r))))',
         array_remove(texts, NULL), column_name, relation))) #>> '{}');
 EXCEPTION WHEN data_exception THEN
-    IF half = 0 THEN
+    -- A numeric 7.0 equals the integer 7, whose input syntax has no fraction.
+    IF half = 0 AND texts[1] ~ '^-?[0-9]+[.]0+$' THEN
+        RETURN outbox.convert_query_values(definition, relation, column_name, ARRAY[split_part(texts[1], '.', 1)]);
+    ELSIF half = 0 THEN
         RETURN '{}';
     END IF;
     RETURN outbox.convert_query_values(definition, relation, column_name, texts[:half])
@@ -91,9 +95,12 @@ BEGIN
              GROUP BY l.target, l.target_column
         LOOP
             keys := keys || CASE WHEN link.target IS NULL THEN link.texts END;
-            FOR onward IN SELECT DISTINCT l.column_name FROM outbox.query_links(definition) l WHERE l.source = link.target LOOP
+            FOR onward IN
+                SELECT DISTINCT l.column_name FROM outbox.query_links(definition) l WHERE l.source = link.target
+            LOOP
                 reached := reached || outbox.run_query(definition, format(
-                    'SELECT DISTINCT pg_catalog.jsonb_build_array(%1$L, %2$L, t.%2$I) FROM %1$s t WHERE t.%3$I = ANY (%4$L)',
+                    'SELECT DISTINCT pg_catalog.jsonb_build_array(%1$L, %2$L, t.%2$I) FROM %1$s t '
+                    'WHERE t.%3$I = ANY (%4$L)',
                     link.target, onward, link.target_column,
                     outbox.convert_query_values(definition, link.target, link.target_column, link.texts)));
             END LOOP;
@@ -125,7 +132,8 @@ BEGIN
                         WHEN (r.event).payload ->> 'omitted' = 'true' THEN (r.event).payload ->> 'omitted_because'
                         ELSE 'the tenant must have 1 to 255 bytes' END) END
           FROM (SELECT pg_catalog.to_jsonb(d.%1$I) #>> '{}' AS key,
-                       (outbox_capture.read('created', d.*, d.*, NULL, ARRAY[%1$L], NULL, NULL, %2$L, 'row', %3$L))[1] AS event
+                       (outbox_capture.read('created', d.*, d.*, NULL, ARRAY[%1$L], NULL, NULL,
+                                            %2$L, 'row', %3$L))[1] AS event
                   FROM (SELECT * FROM %4$s q WHERE %5$s OFFSET 0) d
                 OFFSET 0) r$read$,
         definition ->> 'key', definition ->> 'tenant',
@@ -159,9 +167,9 @@ BEGIN
 END
 $$;
 
--- Returns {"keys", "after", "type"}: the next keys that may have a document, and the position to continue from. The list
--- starts over if the key's type, and therefore its order, has changed. Reading the key's own table keeps a batch short
--- if the query rejects most rows, and is not affected by a row that makes the query fail.
+-- Returns {"keys", "after", "type"}: the next keys that may have a document, and the position to continue from. The
+-- list starts over if the key's type, and therefore its order, has changed. Reading the key's own table keeps a batch
+-- short if the query rejects most rows, and is not affected by a row that makes the query fail.
 CREATE FUNCTION outbox.list_query_keys(definition jsonb, previous jsonb, max_keys integer) RETURNS jsonb
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -178,7 +186,8 @@ BEGIN
     keys := to_jsonb(outbox.run_query(definition, format(
         'SELECT pg_catalog.to_jsonb(k.key) FROM (SELECT DISTINCT r.%1$I AS key FROM %2$s r WHERE r.%1$I %3$s '
         'ORDER BY 1 LIMIT %4$s) k',
-        key, relation, CASE WHEN previous -> 'type' = key_type THEN format('> %L', previous ->> 'after') ELSE 'IS NOT NULL' END,
+        key, relation,
+        CASE WHEN previous -> 'type' = key_type THEN format('> %L', previous ->> 'after') ELSE 'IS NOT NULL' END,
         max_keys)));
     RETURN jsonb_build_object('keys', keys, 'after', keys ->> -1, 'type', key_type);
 END
@@ -193,7 +202,8 @@ BEGIN
     IF request ? 'notes' THEN
         RETURN to_jsonb(outbox.follow_query_links(definition, ARRAY(SELECT jsonb_array_elements(request -> 'notes'))));
     ELSIF request ? 'keys' THEN
-        RETURN to_jsonb(outbox.read_documents_by_key(definition, ARRAY(SELECT jsonb_array_elements_text(request -> 'keys'))));
+        RETURN to_jsonb(outbox.read_documents_by_key(
+            definition, ARRAY(SELECT jsonb_array_elements_text(request -> 'keys'))));
     END IF;
     RETURN outbox.list_query_keys(definition, request -> 'previous', (request -> 'limit')::integer);
 END

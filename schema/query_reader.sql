@@ -53,13 +53,17 @@ AS $$
 DECLARE
     holder CONSTANT name := (SELECT pg_get_userbyid(n.nspowner) FROM pg_namespace n WHERE n.nspname = 'outbox_query');
 BEGIN
-    IF holder IS NULL AND has_database_privilege(current_database(), 'CREATE') THEN
+    IF current_setting('session_replication_role') = 'replica' THEN
+        RAISE EXCEPTION 'a query capture cannot be applied while session_replication_role is replica'
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF holder IS NULL AND has_database_privilege(current_database(), 'CREATE') THEN
         CREATE SCHEMA outbox_query;
     ELSIF holder IS DISTINCT FROM current_user THEN
         RAISE EXCEPTION 'a query capture needs the schema outbox_query, which must belong to the owner of the outbox'
             USING ERRCODE = 'insufficient_privilege',
                   HINT = format('Let an administrator run: %sCREATE SCHEMA outbox_query AUTHORIZATION %I',
-                                CASE WHEN holder IS NOT NULL THEN 'DROP SCHEMA outbox_query CASCADE; ' END, current_user);
+                                CASE WHEN holder IS NOT NULL THEN 'DROP SCHEMA outbox_query CASCADE; ' END,
+                                current_user);
     END IF;
     PERFORM outbox.drop_query_reader(name);
     EXECUTE format('GRANT USAGE, CREATE ON SCHEMA outbox_query TO %I', login);
@@ -74,8 +78,9 @@ AS $$
 DECLARE
     reader CONSTANT text := outbox.query_reader(name) || '(jsonb, outbox_capture.event)';
 BEGIN
-    EXECUTE format('CREATE FUNCTION %s RETURNS jsonb LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp '
-                   'AS %L', reader, format('SELECT outbox.read_query(%L, $1)', definition));
+    EXECUTE format('CREATE FUNCTION %s RETURNS jsonb LANGUAGE sql SECURITY DEFINER '
+                   'SET search_path = pg_catalog, pg_temp AS %L',
+                   reader, format('SELECT outbox.read_query(%L, $1)', definition));
     -- ALTER DEFAULT PRIVILEGES may have granted it to others.
     EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s', reader,
                    (SELECT concat_ws(', ', 'PUBLIC', string_agg(a.grantee::regrole::text, ', '))
@@ -150,8 +155,8 @@ BEGIN
             END IF;
             problem := 'the query times out';
         WHEN cardinality_violation OR data_exception OR integrity_constraint_violation OR sql_routine_exception
-             OR external_routine_exception OR program_limit_exceeded OR plpgsql_error OR assert_failure OR SQLSTATE 'XX000'
-        THEN
+             OR external_routine_exception OR program_limit_exceeded OR plpgsql_error OR assert_failure
+             OR SQLSTATE 'XX000' THEN
             IF request = no_keys THEN
                 RAISE;
             END IF;
@@ -167,8 +172,8 @@ CREATE FUNCTION outbox.has_timed_out() RETURNS boolean
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN coalesce(clock_timestamp() - statement_timestamp() >= nullif(current_setting('statement_timeout'), '0')::interval,
-                    false);
+    RETURN (clock_timestamp() - statement_timestamp()
+            >= nullif(current_setting('statement_timeout'), '0')::interval) IS TRUE;
 END
 $$;
 

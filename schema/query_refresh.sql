@@ -6,8 +6,8 @@
 -- reads the links and the documents after it has taken the notes. Any change that those reads miss has its own note.
 -- The refreshes and scans of a capture run one at a time, so jobs are in the order of the reads.
 
--- What was last queued for each document. A document with a problem keeps its digest, and is read again at its next note
--- or comparison.
+-- What was last queued for each document. A document with a problem keeps its digest, and is read again at its next
+-- note or comparison.
 CREATE TABLE outbox.capture_document (
     capture     text    NOT NULL,
     id          text    COLLATE "C" NOT NULL,    -- see outbox.document_id
@@ -27,10 +27,12 @@ COMMENT ON TABLE outbox.capture_document IS 'A digest of each document that a qu
 -- id too, so that its problem can be stored. The function has no SET clause, so that PostgreSQL can inline it.
 CREATE FUNCTION outbox.document_id(key text) RETURNS text
     LANGUAGE sql STABLE
-    RETURN CASE WHEN octet_length(key) <= 300 THEN key ELSE concat('sha256-', encode(sha256(convert_to(key, 'UTF8')), 'hex')) END;
+    RETURN CASE WHEN octet_length(key) <= 300 THEN key
+                ELSE concat('sha256-', encode(sha256(convert_to(key, 'UTF8')), 'hex')) END;
 
 -- Reads the documents with these keys, inserts a job for each difference from its digest, and returns the number of
--- events. If the read fails for some keys, the function bisects the keys to find them. The caller holds the refresh lock.
+-- events. If the read fails for some keys, the function bisects the keys to find them. The caller holds the refresh
+-- lock.
 --
 --   scan              the scan that this batch belongs to, or null for live changes
 --   resend_recorded   whether a digest that was only recorded counts as different
@@ -74,8 +76,9 @@ BEGIN
                s.digest IS NULL OR f.tenant IS DISTINCT FROM s.tenant AS is_new
           FROM fresh f
          CROSS JOIN LATERAL (SELECT sha256(convert_to(f.payload, 'UTF8')) OFFSET 0) n (digest)
-          LEFT JOIN LATERAL (SELECT * FROM outbox.capture_document d WHERE d.capture = capture.name AND d.id = f.id OFFSET 0) s
-            ON true
+          LEFT JOIN LATERAL (
+               SELECT * FROM outbox.capture_document d WHERE d.capture = capture.name AND d.id = f.id OFFSET 0
+               ) s ON true
     ),
     forgotten AS (
         DELETE FROM outbox.capture_document d
@@ -88,7 +91,8 @@ BEGIN
                CASE WHEN c.is_changed THEN c.digest ELSE c.old_digest END,
                CASE WHEN c.is_changed THEN is_recording ELSE c.was_recorded IS TRUE END, c.problem
           FROM compared c
-         WHERE (c.digest IS NOT NULL OR c.problem IS NOT NULL) AND (c.is_changed OR c.problem IS DISTINCT FROM c.old_problem)
+         WHERE (c.digest IS NOT NULL OR c.problem IS NOT NULL)
+           AND (c.is_changed OR c.problem IS DISTINCT FROM c.old_problem)
             ON CONFLICT ON CONSTRAINT capture_document_pkey DO UPDATE
            SET tenant = excluded.tenant, digest = excluded.digest, is_recorded = excluded.is_recorded,
                problem = excluded.problem
@@ -130,7 +134,9 @@ BEGIN
         SET LOCAL synchronous_commit = on;
     END IF;
     SELECT * INTO capture
-      FROM outbox.query_capture c WHERE c.name = begin_capture_batch.name AND c.removed_at IS NULL FOR UPDATE SKIP LOCKED;
+      FROM outbox.query_capture c
+     WHERE c.name = begin_capture_batch.name AND c.removed_at IS NULL
+       FOR UPDATE SKIP LOCKED;
     RETURN capture;
 END
 $$;
@@ -156,8 +162,8 @@ BEGIN
 END
 $$;
 
--- Returns the work that replicas can do now: a row for each capture that has notes, and one for each capture with a scan
--- that can advance. The times are those of the first and the latest consecutive failure of that work.
+-- Returns the work that replicas can do now: a row for each capture that has notes, and one for each capture with a
+-- scan that can advance. The times are those of the first and the latest consecutive failure of that work.
 --
 -- locks   none.
 -- index   capture_note_age, and job_due while a scan is running.
@@ -184,7 +190,8 @@ BEGIN
             WHERE r.room > 0
             ORDER BY o.failed_at NULLS FIRST
             LIMIT 1) s
-     WHERE c.name = ANY (ARRAY(SELECT o.capture FROM outbox.capture_scan o WHERE o.finished_at IS NULL));
+     WHERE c.name = ANY (ARRAY(SELECT o.capture FROM outbox.capture_scan o WHERE o.finished_at IS NULL))
+       AND c.removed_at IS NULL;
 END
 $$;
 
@@ -231,7 +238,8 @@ BEGIN
             RETURNING n.*
         )
         SELECT count(*) AS notes, min(n.noted_at) AS oldest_at,
-               jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value)) FILTER (WHERE l.source IS NOT NULL) AS changes,
+               jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value))
+                   FILTER (WHERE l.source IS NOT NULL) AS changes,
                array_agg(n.value) FILTER (WHERE n.source = '') AS keys,
                bool_or(l.source IS NULL AND n.source IS DISTINCT FROM '') AS needs_comparison
           INTO taken
@@ -245,7 +253,8 @@ BEGIN
         END IF;
 
         -- A comparison also stands in for links that cannot be followed, as when one row affects too many documents.
-        followed := outbox.call_query_reader(own, jsonb_build_object('notes', coalesce(taken.changes, '[]')), own.batch_size = 1);
+        followed := outbox.call_query_reader(own, jsonb_build_object('notes', coalesce(taken.changes, '[]')),
+                                             own.batch_size = 1);
         IF taken.needs_comparison OR followed.problem IS NOT NULL THEN
             PERFORM outbox.request_comparison(name);
         END IF;
@@ -267,7 +276,8 @@ BEGIN
     next_size := outbox.end_capture_batch(state, own.batch_size, attempted);
     IF next_size <> own.batch_size OR coalesce(failure, own.error) IS NOT NULL THEN
         UPDATE outbox.query_capture c
-           SET batch_size = next_size, error = failure, failed_at = CASE WHEN failure IS NOT NULL THEN clock_timestamp() END,
+           SET batch_size = next_size, error = failure,
+               failed_at = CASE WHEN failure IS NOT NULL THEN clock_timestamp() END,
                error_since = CASE WHEN failure IS NOT NULL THEN coalesce(c.error_since, now()) END
          WHERE c.name = own.name;
     END IF;

@@ -4,7 +4,7 @@
 --
 --   compare    Sends the documents that are new, changed or gone.
 --   snapshot   Does the same, and also sends every document to a destination or to all subscribers.
---   record     Stores digests and sends nothing. It is the first scan of a capture with a tenant, and others wait for it.
+--   record     Stores digests and sends nothing. A capture with a tenant runs this scan before any other.
 --
 -- A scan visits the documents that have a digest, and then the keys that have none.
 
@@ -80,7 +80,8 @@ BEGIN
     ELSE
         DELETE FROM outbox.capture_scan s
          WHERE (s.capture, s.kind, s.destination) = (name, kind, destination) AND s.finished_at IS NOT NULL;
-        INSERT INTO outbox.capture_scan (capture, kind, destination) VALUES (name, kind, destination) ON CONFLICT DO NOTHING;
+        INSERT INTO outbox.capture_scan (capture, kind, destination) VALUES (name, kind, destination)
+            ON CONFLICT DO NOTHING;
         is_started := FOUND;
     END IF;
     UPDATE outbox.capture_scan s SET max_backlog = coalesce(max_backlog, s.max_backlog)
@@ -105,7 +106,8 @@ END
 $$;
 
 -- Returns a capture's running scans, and the number of keys that each has `room` for now. Without room, `waits_for` is
--- the receiver whose backlog is full, '' if there is no receiver, or null if the scan is held or waits for the first scan.
+-- the receiver whose backlog is full, '' if there is no receiver, or null if the scan is held or waits for the first
+-- scan.
 CREATE FUNCTION outbox.running_capture_scans(own outbox.query_capture)
     RETURNS TABLE (kind text, destination text, room integer, waits_for text)
     LANGUAGE plpgsql STABLE ROWS 2
@@ -117,7 +119,8 @@ DECLARE
     must_wait boolean := own.is_held;
 BEGIN
     FOR scan IN
-        SELECT * FROM outbox.capture_scan s WHERE s.capture = own.name AND s.finished_at IS NULL ORDER BY s.kind <> 'record'
+        SELECT * FROM outbox.capture_scan s WHERE s.capture = own.name AND s.finished_at IS NULL
+         ORDER BY s.kind <> 'record'
     LOOP
         SELECT scan.kind, scan.destination, 0, NULL INTO kind, destination, room, waits_for;
         IF kind = 'record' THEN

@@ -91,7 +91,12 @@ class Writer:
         return 1e6 * spent_s / rows
 
 
-def alternate(writers: Mapping[str, Writer], run_round: Callable[[Writer], float], rounds: int, ratio: tuple[str, str] = ("capture", "by_hand")) -> dict[str, float]:
+def alternate(
+    writers: Mapping[str, Writer],
+    run_round: Callable[[Writer], float],
+    rounds: int,
+    ratio: tuple[str, str] = ("capture", "by_hand"),
+) -> dict[str, float]:
     """Returns each variant's median cost, and the ratio of two variants. The variants take turns to run first."""
     names = list(writers)
     orders = (names[number % len(names) :] + names[: number % len(names)] for number in range(rounds))

@@ -1,7 +1,7 @@
 """Times a full comparison of unchanged documents, each an issue with its repository, two comments and a label.
 
-The batches run in one session, each in its own durable transaction, as in a replica. All the work is in that session, so
-its memory is the comparison's memory. The run fails unless it finds exactly the one document that differs.
+The batches run in one session, each in its own durable transaction, as in a replica. All the work is in that session,
+so its memory is the comparison's memory. The run fails unless it finds exactly the one document that differs.
 """
 
 import time
@@ -30,9 +30,9 @@ INSERT INTO issue_label SELECT id, id % 100 FROM issue;
 ANALYZE;
 """
 # Storing the digests directly saves delivering every document first.
-_DIGESTS = f"""
+_DIGESTS = """
 INSERT INTO outbox.capture_document (capture, id, key, digest)
-SELECT 'issues', d.id, d.id, sha256(convert_to(to_jsonb(d)::text, 'UTF8')) FROM ({ISSUE_QUERY} OFFSET 0) d;
+SELECT 'issues', d.id, d.id, sha256(convert_to(to_jsonb(d)::text, 'UTF8')) FROM ({query} OFFSET 0) d;
 UPDATE issue SET title = 'changed' WHERE id = 7;
 """
 _FOUND = "SELECT (SELECT array_agg(entity_key) FROM outbox.job), examined FROM outbox.capture_scan"
@@ -60,7 +60,7 @@ async def measure(sizes: Sequence[int]) -> Figures:
         for size in sizes:
             dsn = await create_migrated_db(postgres, f"issues_{size}")
             with connect(dsn) as connection:
-                connection.execute((ISSUE_TABLES + _ROWS.format(size=size) + _DIGESTS).encode())
+                connection.execute((ISSUE_TABLES + _ROWS + _DIGESTS).format(size=size, query=ISSUE_QUERY).encode())
                 connection.execute("SELECT outbox.capture_query('issues', %s)", [Jsonb(definition("public"))])
             with connect(dsn) as connection:
                 each = found[str(size)] = _compare(connection, size)

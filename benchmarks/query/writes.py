@@ -23,11 +23,11 @@ UPDATE orders SET note = (SELECT string_agg(md5(id || ':' || n), '') FROM genera
 _ORDERS = definition(
     "public", query="SELECT * FROM orders", key_origin=None, sources=[source("orders", "id", schema="public")]
 )
-# For each variant, the statement that installs it, and the table that must get a row per write.
+# For each variant, the statement that installs it, and the count that must equal the number of writes.
 _SIDES = {
     "no_trigger": ("SELECT %s", None),
-    "table": ("SELECT outbox.capture('orders', shape => 'row'), %s", "outbox.job"),
-    "query": ("SELECT outbox.capture_query('orders', %s)", "outbox.capture_note"),
+    "table": ("SELECT outbox.capture('orders', shape => 'row'), %s", "SELECT count(*) FROM outbox.job"),
+    "query": ("SELECT outbox.capture_query('orders', %s)", "SELECT count(*) FROM outbox.capture_note"),
 }
 _RATIO = ("query", "table")
 
@@ -45,10 +45,10 @@ def _costs(postgres: Postgres, width: str, rounds: int) -> dict[str, dict[str, f
             "one_row": alternate(writers, Writer.one_row, _SINGLE_ROW_ROUNDS, _RATIO),
             "10000_rows": alternate(writers, Writer.all_rows, rounds, _RATIO),
         }
-    for side, (_, table) in _SIDES.items():
-        if table:
+    for side, (_, count) in _SIDES.items():
+        if count:
             with psycopg.connect(postgres.dsn(f"{width}_{side}")) as connection:
-                assert fetch_row(connection, f"SELECT count(*) FROM {table}") == (writers[side].written,), table
+                assert fetch_row(connection, count) == (writers[side].written,), count
     return found
 
 

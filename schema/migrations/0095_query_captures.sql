@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      cd9f3e34477a
+-- functions:      f29174f8982d
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
@@ -122,8 +122,8 @@ CREATE FUNCTION outbox.call_query_reader(
 CREATE FUNCTION outbox.has_timed_out() RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.run_query(definition jsonb, statement text) RETURNS jsonb[] LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.query_relation(definition jsonb) RETURNS text LANGUAGE plpgsql AS 'BEGIN END';
-CREATE FUNCTION outbox.convert_query_values(definition jsonb, relation text, column_name text, texts text[]) RETURNS text[]
-    LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.convert_query_values(definition jsonb, relation text, column_name text, texts text[])
+    RETURNS text[] LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.follow_query_links(definition jsonb, notes jsonb[]) RETURNS text[]
     LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.read_documents(definition jsonb, condition text) RETURNS jsonb[] LANGUAGE plpgsql AS 'BEGIN END';
@@ -141,17 +141,16 @@ CREATE CONSTRAINT TRIGGER query_capture_close_readers AFTER INSERT OR UPDATE OF 
     DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION outbox.close_query_readers();
 
 REVOKE EXECUTE ON FUNCTION
-    outbox.begin_query_change,
-    outbox.query_captures, outbox.capture_query, outbox.stop_query_capture, outbox.lock_own_query_capture,
-    outbox.store_query_capture, outbox.query_links, outbox.query_triggers, outbox.query_hash, outbox.note_functions,
-    outbox.replace_note_functions, outbox.document_id, outbox.send_documents, outbox.begin_capture_batch,
-    outbox.end_capture_batch, outbox.capture_work, outbox.refresh_capture, outbox.request_comparison,
-    outbox.start_capture_scan, outbox.cancel_capture_snapshot, outbox.running_capture_scans, outbox.scan_capture,
-    outbox.query_reader, outbox.has_query_reader, outbox.drop_query_reader, outbox.open_query_readers,
-    outbox.create_query_reader, outbox.close_query_readers, outbox.call_query_reader, outbox.has_timed_out,
-    outbox.run_query, outbox.query_relation, outbox.convert_query_values, outbox.follow_query_links,
-    outbox.read_documents, outbox.read_documents_by_key, outbox.list_query_keys, outbox.read_query,
-    outbox.query_example, outbox.capture_backlog
+    outbox.query_captures, outbox.capture_query, outbox.begin_query_change, outbox.stop_query_capture,
+    outbox.lock_own_query_capture, outbox.store_query_capture, outbox.query_links, outbox.query_triggers,
+    outbox.query_hash, outbox.note_functions, outbox.replace_note_functions, outbox.document_id,
+    outbox.send_documents, outbox.begin_capture_batch, outbox.end_capture_batch, outbox.capture_work,
+    outbox.refresh_capture, outbox.request_comparison, outbox.start_capture_scan, outbox.cancel_capture_snapshot,
+    outbox.running_capture_scans, outbox.scan_capture, outbox.query_reader, outbox.has_query_reader,
+    outbox.drop_query_reader, outbox.open_query_readers, outbox.create_query_reader, outbox.close_query_readers,
+    outbox.call_query_reader, outbox.has_timed_out, outbox.run_query, outbox.query_relation,
+    outbox.convert_query_values, outbox.follow_query_links, outbox.read_documents, outbox.read_documents_by_key,
+    outbox.list_query_keys, outbox.read_query, outbox.query_example, outbox.capture_backlog
   FROM PUBLIC;
 GRANT SELECT ON outbox.query_capture, outbox.capture_note, outbox.capture_document, outbox.capture_scan
    TO outbox_relay, outbox_reader;
@@ -161,9 +160,9 @@ GRANT EXECUTE ON FUNCTION
     outbox.cancel_capture_snapshot
    TO outbox_relay;
 GRANT EXECUTE ON FUNCTION
-    outbox.capture_query, outbox.stop_query_capture, outbox.store_query_capture, outbox.create_query_reader,
-    outbox.query_reader, outbox.query_hash, outbox.query_links, outbox.query_triggers, outbox.read_query,
-    outbox.run_query, outbox.query_relation, outbox.convert_query_values, outbox.follow_query_links,
-    outbox.read_documents, outbox.read_documents_by_key, outbox.list_query_keys, outbox.query_example,
-    outbox.begin_query_change
+    outbox.capture_query, outbox.stop_query_capture, outbox.begin_query_change, outbox.store_query_capture,
+    outbox.create_query_reader, outbox.query_reader, outbox.query_hash, outbox.query_links, outbox.query_triggers,
+    outbox.read_query, outbox.run_query, outbox.query_relation, outbox.convert_query_values,
+    outbox.follow_query_links, outbox.read_documents, outbox.read_documents_by_key, outbox.list_query_keys,
+    outbox.query_example
    TO outbox_producer;

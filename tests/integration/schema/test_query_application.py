@@ -69,7 +69,7 @@ def test_changed_column_types_need_no_sync_even_in_a_long_lived_session(tracker:
     tracker.start()
     tracker.writer.execute("INSERT INTO comment (issue_id) VALUES (1), (1); UPDATE comment SET body = 'a'")
     tracker.sent()
-    tracker.owner.execute("ALTER TABLE comment ALTER issue_id TYPE numeric; ALTER TABLE issue ALTER id TYPE int")
+    tracker.owner.execute("ALTER TABLE comment ALTER issue_id TYPE numeric(9, 2); ALTER TABLE issue ALTER id TYPE int")
     tracker.writer.execute("UPDATE comment SET issue_id = 2")
     assert (tracker.refresh(), tracker.scan()) == ("done", "idle")
     assert tracker.sent() == ["updated 1", "updated 2"]
@@ -129,7 +129,8 @@ def test_corrected_definition_catches_up_with_notes_of_the_old_names(tracker: Tr
 def test_error_in_a_function_or_constant_is_not_blamed_on_rows(tracker: Tracker):
     tracker.owner.execute("""
         CREATE TYPE color AS ENUM ('red');
-        CREATE FUNCTION bugs() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(name) FROM label); END'""")
+        CREATE FUNCTION bugs() RETURNS int STABLE LANGUAGE plpgsql
+            AS 'BEGIN RETURN (SELECT count(name) FROM label); END'""")
     tracker.start(query="SELECT id, bugs(), 'red'::color FROM issue")
     tracker.writer.execute("UPDATE issue SET views = 1")
     for migration, error in [
@@ -173,7 +174,7 @@ def test_partitions_are_captured(tracker: Tracker, statement: str, expected: lis
     ("migration", "state"),
     [
         ("ALTER TABLE issue DISABLE TRIGGER USER; INSERT INTO issue VALUES (4)", "disabled"),
-        (f"{PARTITIONED} INSERT INTO issue VALUES (2, 'second'), (3, 'hidden'), (4, NULL)", "lost"),
+        (PARTITIONED.replace("'first')", "'first'), (2, 'second'), (3, 'hidden'), (4, NULL)"), "lost"),
         ("CREATE TABLE child () INHERITS (issue); INSERT INTO child VALUES (4)", "lost"),
     ],
     ids=["disabled", "rebuilt", "inherited"],
@@ -238,12 +239,24 @@ def test_stopping_removes_only_this_capture(tracker: Tracker):
 
 def test_table_capture_and_query_capture_cannot_share_a_topic(tracker: Tracker):
     table_capture = "SELECT outbox.capture('label', 'issues')"
-    with tracker.owner.transaction(force_rollback=True), pytest.raises(psycopg.errors.DuplicateObject):
-        tracker.owner.execute(table_capture)
+    tracker.owner.execute(table_capture)
+    with pytest.raises(psycopg.errors.DuplicateObject):
         tracker.apply()
+    tracker.owner.execute("SELECT outbox.stop_capture('label')")
     tracker.apply()
     with pytest.raises(psycopg.errors.DuplicateObject):
         tracker.owner.execute(table_capture)
+
+
+def test_dropping_the_schema_of_captures_removes_a_query_capture_until_it_is_applied_again(new_shop: Shop):
+    tracker = Tracker(new_shop)
+    tracker.start()
+    tracker.admin.execute("DROP SCHEMA outbox_capture CASCADE; DELETE FROM issue WHERE id = 1")
+    assert tracker.status()["state"] == "removed"
+    tracker.owner.execute("SELECT outbox.capture('orders')")
+    assert tracker.status()["state"] == "removed"
+    tracker.apply()
+    assert tracker.sent() == ["deleted 1"]
 
 
 def test_writes_survive_a_publication_a_test_cleaner_and_uninstalling(new_shop: Shop):
@@ -252,7 +265,7 @@ def test_writes_survive_a_publication_a_test_cleaner_and_uninstalling(new_shop: 
     tracker.start()
     tracker.writer.execute("DELETE FROM issue WHERE id = 1")
     assert tracker.sent() == ["deleted 1"]
-    tables = "SELECT string_agg(format('%I.%I', schemaname, tablename), ', ') FROM pg_tables WHERE schemaname ~ '^(app|outbox)$'"
+    tables = "SELECT string_agg(schemaname || '.' || tablename, ', ') FROM pg_tables WHERE schemaname ~ 'app|outbox'"
     for statement in f"TRUNCATE {fetch_value(tracker.admin, tables)}", "DROP SCHEMA outbox CASCADE":
         tracker.admin.execute(statement.encode())
         tracker.writer.execute("INSERT INTO comment (issue_id) VALUES (1)")

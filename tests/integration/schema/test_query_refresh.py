@@ -55,7 +55,7 @@ def test_link_that_commits_after_the_refresh_of_its_target_is_not_missed(tracker
 
 def test_payload_equals_that_of_a_table_capture_in_any_session(tracker: Tracker):
     tracker.owner.execute("""
-        CREATE TABLE typed (at timestamptz PRIMARY KEY, span interval, ratio float8, raw bytea, big bigint, price money);
+        CREATE TABLE typed (at timestamptz PRIMARY KEY, span interval, ratio float8, raw bytea, big bigint, m money);
         SELECT outbox.capture('typed', shape => 'row', as_text => '{big}')""")
     tracker.start(
         query="SELECT * FROM typed", key="at", as_text=["big"], key_origin=None, sources=[source("typed", "at")]
@@ -108,7 +108,7 @@ def test_link_value_that_cannot_be_a_key_is_ignored(tracker: Tracker):
 def test_source_can_have_several_links_that_form_a_cycle(tracker: Tracker):
     tracker.owner.execute("ALTER TABLE issue ADD parent bigint; UPDATE issue SET parent = id % 3 + 1")
     tracker.start(
-        query="SELECT i.id, g.title FROM issue i JOIN issue p ON p.id = i.parent JOIN issue g ON g.id = p.parent -- end",
+        query="SELECT i.id, g.title FROM issue i JOIN issue p ON p.id = i.parent JOIN issue g ON g.id = p.parent -- a",
         sources=[source("issue", "id", "id=issue.parent")],
     )
     tracker.writer.execute("UPDATE issue SET title = 'new' WHERE id = 3")

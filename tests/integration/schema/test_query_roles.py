@@ -1,6 +1,5 @@
 """The privileges with which a capture's query runs, also after a dump and restore."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import psycopg
@@ -72,12 +71,13 @@ def test_row_level_security_is_an_error_instead_of_deletes(tracker: Tracker):
 
 
 def test_capture_must_pass_the_policies_on_jobs(tracker: Tracker):
-    with tracker.admin.transaction(force_rollback=True), pytest.raises(InsufficientPrivilege, match="issues.created"):
+    with tracker.admin.transaction(force_rollback=True):
         tracker.admin.execute("""
             ALTER TABLE outbox.job ENABLE ROW LEVEL SECURITY;
             CREATE POLICY own ON outbox.job USING (topic LIKE 'billing.%');
             SET LOCAL ROLE capture_owner""")
-        tracker.admin.execute("SELECT outbox.capture_query('issues', %s)", [Jsonb(definition())])
+        with pytest.raises(InsufficientPrivilege, match="would send the topic"):
+            tracker.admin.execute("SELECT outbox.capture_query('issues', %s)", [Jsonb(definition())])
 
 
 def test_replica_cannot_change_or_call_the_query(tracker: Tracker):
@@ -118,17 +118,17 @@ def test_capture_cannot_send_the_relays_events(tracker: Tracker):
     ],
 )
 def test_login_cannot_make_its_reader_run_as_the_caller(tracker: Tracker, statement: str):
-    change = statement.format(reader=reader(tracker)).encode()
-    with pytest.raises(InsufficientPrivilege, match="is not the reader"), tracker.owner.transaction():
+    change = statement.format(reader=reader(tracker))
+    for between, error in [
+        ("", "is not the reader"),
+        ("SET CONSTRAINTS ALL IMMEDIATE;", "schema outbox_query"),
+        ("COMMIT;", "schema outbox_query"),
+    ]:
+        tracker.owner.execute("BEGIN")
         tracker.apply()
-        tracker.owner.execute(change)
-    with pytest.raises(InsufficientPrivilege, match="schema outbox_query"), tracker.owner.transaction():
-        tracker.apply()
-        tracker.owner.execute("SET CONSTRAINTS ALL IMMEDIATE")
-        tracker.owner.execute(change)
-    tracker.apply()
-    with pytest.raises(InsufficientPrivilege, match="schema outbox_query"):
-        tracker.owner.execute(change)
+        with pytest.raises(InsufficientPrivilege, match=error):
+            tracker.owner.execute(f"{between} {change}; COMMIT".encode())
+        tracker.owner.execute("ROLLBACK")
 
 
 def test_trigger_calls_no_cast_of_the_application(tracker: Tracker):
@@ -151,13 +151,13 @@ def test_stored_errors_quote_no_value(tracker: Tracker):
 @pytest.mark.slow
 @pytest.mark.parametrize(("options", "state"), [([], "active"), (["--no-owner"], "lost")], ids=["owners", "no_owner"])
 def test_restored_capture_continues_and_never_runs_as_the_restoring_user(
-    new_shop: Shop, postgres: Postgres, tmp_path: Path, _numbers: Iterator[int], options: list[str], state: str
+    new_shop: Shop, postgres: Postgres, tmp_path: Path, options: list[str], state: str
 ):
     tracker = Tracker(new_shop)
     tracker.start()
     tracker.writer.execute("DELETE FROM issue WHERE id = 1")
     run_pg_program(postgres, "pg_dump", "--format=custom", f"--file={tmp_path / 'dump'}", new_shop.dsn)
-    new_shop.dsn = postgres.create_database(f"restored_{next(_numbers)}")
+    new_shop.dsn = postgres.create_database(f"restored_query_{state}")
     restore(postgres, tmp_path / "dump", new_shop.dsn, *options)
     tracker.admin = tracker.owner = new_shop.admin = new_shop.connect()
     tracker.replica = new_shop.connect("capture_replica")
@@ -183,3 +183,22 @@ async def test_single_login_installation_captures_a_query(other_cluster: Postgre
         owner.execute("SELECT outbox.capture_query('issues', %s)", [Jsonb(only_table)])
         owner.execute("INSERT INTO app.issue VALUES (1)")
         assert owner.execute("SELECT * FROM outbox.refresh_capture('issues')").fetchall() == [("done", 1)]
+
+
+@pytest.mark.slow
+async def test_writes_are_noted_after_the_outbox_gets_another_owner(new_shop: Shop):
+    tracker = Tracker(new_shop)
+    tracker.start()
+    tracker.admin.execute("""
+        CREATE ROLE capture_heir;
+        ALTER SCHEMA outbox OWNER TO capture_heir;
+        ALTER TABLE outbox.job OWNER TO capture_heir""")
+    await migrate(new_shop.dsn)
+    assert (
+        fetch_value(tracker.admin, "SELECT tableowner FROM pg_tables WHERE tablename = 'capture_note'")
+        == "capture_heir"
+    )
+    tracker.writer.execute("DELETE FROM issue WHERE id = 1")
+    assert tracker.status()["state"] == "lost"
+    tracker.apply()
+    assert tracker.sent() == ["deleted 1"]

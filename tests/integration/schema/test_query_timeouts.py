@@ -12,15 +12,15 @@ SLOW = {"query": "SELECT id, title, pg_sleep(views)::text FROM issue", "sources"
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("is_scan", [False, True], ids=["refresh", "scan"])
-def test_document_that_times_out_is_reported_and_stops_no_other(tracker: Tracker, is_scan: bool):
+@pytest.mark.parametrize("work", ["refresh", "scan"])
+def test_document_that_times_out_is_reported_and_stops_no_other(tracker: Tracker, work: str):
     tracker.start(**SLOW)
     tracker.writer.execute("UPDATE issue SET title = 'new', views = CASE id WHEN 1 THEN 60 ELSE 0 END")
-    if is_scan:
+    if work == "scan":
         tracker.admin.execute("DELETE FROM outbox.capture_note")
         tracker.start_scan("compare")
     tracker.replica.execute("SET statement_timeout = 500")
-    outcomes = list(iter(tracker.scan if is_scan else tracker.refresh, "idle"))
+    outcomes = list(iter(tracker.scan if work == "scan" else tracker.refresh, "idle"))
     assert outcomes[0] == "failed"
     assert (tracker.sent(), tracker.problems()) == (["updated 2", "updated 3"], {"1": "the query times out"})
 

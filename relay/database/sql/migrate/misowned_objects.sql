@@ -3,8 +3,8 @@
 --
 -- Run set_owner_setting.sql first. The setting `outbox.objects` lists the relay's objects, separated by semicolons.
 -- Forwarder functions (create_forwarder.sql) are included only if they are SECURITY INVOKER. An object in
--- outbox_capture is included only if `relay migrate` could have given it its current owner, because an untrusted user
--- may have created that schema first.
+-- outbox_capture, or the schema outbox_query, is included only if `relay migrate` could have given it its current
+-- owner, because an untrusted user may have created that schema first.
 --
 --   relation    the name of a table or sequence; null for other objects
 --   permitted   whether this user has the privileges of the object's current owner
@@ -33,6 +33,7 @@ object (schema, class, id, owner, relation) AS (
      WHERE p.proowner <> o.owner
        AND CASE WHEN p.pronamespace <> o.schema
                 THEN p.proname IN ('read', 'write', 'judge', 'never', 'definition', 'truncated')
+                     OR p.proname ~ '^note_[0-9a-f]{16}_[0-9a-f]{16}$'
                 WHEN p.proname ~ '^enqueue_ordered_before_[0-9]{4}$' THEN NOT p.prosecdef
                 ELSE pg_catalog.concat('outbox.', p.proname, '(',
                                        pg_catalog.replace(pg_catalog.oidvectortypes(p.proargtypes), ', ', ','), ')')
@@ -46,7 +47,7 @@ object (schema, class, id, owner, relation) AS (
      UNION ALL
     SELECT n.oid, n.tableoid, n.oid, n.nspowner, NULL
       FROM outbox o
-      JOIN pg_catalog.pg_namespace n ON n.nspname = 'outbox_capture' AND n.nspowner <> o.owner
+      JOIN pg_catalog.pg_namespace n ON n.nspname IN ('outbox_capture', 'outbox_query') AND n.nspowner <> o.owner
 )
 SELECT pg_catalog.concat('ALTER ', pg_catalog.upper(pg_catalog.replace(i.type, 'composite ', '')), ' ', i.identity,
                          ' OWNER TO ', o.owner::pg_catalog.regrole) AS statement,
