@@ -4,3 +4,8 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job, briefly
 -- old replicas:   may run
 -- transaction:    one
+
+CREATE OR REPLACE TRIGGER job_is_valid AFTER UPDATE ON outbox.job
+    FOR EACH ROW
+    WHEN (pg_catalog.current_setting('outbox.trusted', true) IS DISTINCT FROM 'on')
+    EXECUTE FUNCTION outbox.reject_invalid_job();

@@ -18,6 +18,8 @@ OPTIONS = {
     "full_page_writes": "off",
     "max_connections": "200",
     "max_prepared_transactions": "10",
+    # Also validates the rows that claims and settles write; see relay/engine/skip_validation.sql.
+    "outbox.trust_relay": "off",
 }
 #: Autovacuum runs at unpredictable times. It updates statistics, holds a snapshot and invalidates cached plans, all of
 #: which changes buffer counts. Postpone it instead of disabling it, because the relay reports disabled autovacuum.

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from psycopg import AsyncConnection
 
 from tests.support.engine.jobs import Jobs, claim, dead, release, retry
 from tests.support.engine.store import Store
@@ -13,7 +14,7 @@ WIDTH = 4
 async def fast_claim(store: Store) -> tuple[list[int], bool]:
     """Runs a fast claim. Returns the ids of the started jobs, and whether more jobs may be due."""
     jobs, more = await store.claim_fast("a", batch_size=WIDTH)
-    return sorted(job.id for job in jobs), more
+    return sorted(job.id for job in jobs), bool(more)
 
 
 async def test_fast_claim_starts_due_jobs_from_every_index_range(store: Store, jobs: Jobs) -> None:
@@ -49,3 +50,19 @@ async def test_fast_claim_leaves_a_job_pending_if_an_earlier_job_holds_its_lane(
 async def test_fast_claim_reports_more_due_jobs_when_its_batch_is_full(store: Store, jobs: Jobs) -> None:
     ids = await jobs.add_many(WIDTH + 1)
     assert await fast_claim(store) == (ids[:WIDTH], True)
+
+
+async def test_fast_claim_limits_each_destination_separately_and_skips_a_paused_one(
+    store: Store, jobs: Jobs, connection: AsyncConnection
+) -> None:
+    ids = await jobs.add_many(WIDTH + 1)
+    other, _ = [await jobs.add("e", destination=name) for name in ("b", "c")]
+    await connection.execute("INSERT INTO outbox.destination (name, paused_at, paused_why) VALUES ('c', now(), '')")
+    started, with_more = await store.claim_fast("a", "b", "c", batch_size=WIDTH)
+    assert (sorted(job.id for job in started), with_more) == ([*ids[:WIDTH], other], {"a"})
+
+
+async def test_full_fast_claim_starts_the_most_urgent_jobs(store: Store, jobs: Jobs) -> None:
+    ids = await jobs.add_many(WIDTH)
+    urgent = await jobs.add(priority=0)
+    assert await fast_claim(store) == ([*ids[:-1], urgent], True)

@@ -130,4 +130,4 @@ def test_lane_lookup_scans_dead_index_entries_only_if_no_live_job_is_found_first
             "UPDATE outbox.job SET status = 'dead', holds_lane = false, locked_by = NULL, locked_until = NULL,"
             " finished_at = now() WHERE destination = 'lanes' AND status = 'running' RETURNING id"
         )
-        assert passes("settle_lanes", lane_parameters({("lanes", "e"): True}, settled=True)) == 2
+        assert passes("settle_lanes", lane_parameters({("lanes", "e"): True})) == 2

@@ -61,7 +61,7 @@ _PARAMETERS = {
     "table_activity": {"vacuumed_at": None},
     "unacked_jobs": {"locked_by": ["gone"]},
     "claim_fast": {
-        "destination": "billing",
+        "destinations": ["billing"],
         "batch_size": 1,
         "locked_by": "gone",
         "lease_s": 90.0,

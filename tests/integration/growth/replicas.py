@@ -170,7 +170,7 @@ def _in_the_recovery(outbox: Outbox) -> list[Execution]:
         connection.execute(_RETRY_ONE)
     with _replica(outbox, {"billing": {"rate_per_s": 100}}) as replica:
         replica.start()
-        return replica.first("claim settle settle_lanes", times=10) + replica.first("expedite_retries")
+        return replica.first("claim settle_done settle_lanes", times=10) + replica.first("expedite_retries")
 
 
 def _under_a_snapshot(outbox: Outbox) -> list[Execution]:

@@ -233,9 +233,9 @@ CASES = {
     "claim, one slot": claim(*ranges("plain", free=1, width=1)),
     "claim, nothing due": claim(*ranges("flight")),
     "claim, every destination": claim(*(r for name in DESTINATIONS for r in ranges(name, free=10, width=10))),
-    "claim_fast": given("claim_fast", {"destination": "plain", "batch_size": 4, **LEASE}, extra=160),
-    "claim_fast, lanes": given("claim_fast", {"destination": "lanes", "batch_size": 4, **LEASE}, extra=160),
-    "claim_fast, one hot lane": given("claim_fast", {"destination": "hot", "batch_size": 4, **LEASE}, extra=160),
+    "claim_fast": given("claim_fast", {"destinations": ["plain"], "batch_size": 4, **LEASE}, extra=160),
+    "claim_fast, lanes": given("claim_fast", {"destinations": ["lanes"], "batch_size": 4, **LEASE}, extra=160),
+    "claim_fast, one hot lane": given("claim_fast", {"destinations": ["hot"], "batch_size": 4, **LEASE}, extra=160),
     "expedite_retries": given(
         "expedite_retries",
         {
@@ -252,6 +252,7 @@ CASES = {
     "producer_activity": given("producer_activity", {"after_id": 0}),
     "settle, no entity": settle("plain", (done, retry)),
     "settle, lanes": settle("flight", (done, lambda job: dead(job, blocks=True))),
+    "settle_done": replace(settle("flight", (done,)), statement="settle_done"),
     "settle_lanes, chained": settle_lanes(chain=True),
     "settle_lanes, queued": settle_lanes(chain=False),
     "settle_lanes, one hot lane": given("settle_lanes", {**lane_parameters({("hot", "hot"): True}), **LEASE}),

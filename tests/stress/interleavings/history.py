@@ -155,7 +155,7 @@ class History:
         if self.ruled and self.rng.random() < 0.6:
             await self._begin(settler, work, what, "look_ahead", "discard_waiting", "settle_discarded", stops=1.0)
         else:
-            await self._begin(settler, work, what, "settle", "settle_lanes")
+            await self._begin(settler, work, what, "settle", "settle_done", "settle_lanes")
 
     async def _apply_rules(self) -> None:
         sweeper, width = self._actors.sweeper, self.rng.choice([2, 3, 100])
@@ -248,6 +248,7 @@ class History:
                 lambda: replica.settle([outcome]),
                 f"0 settles {late.id}",
                 "settle",
+                "settle_done",
                 "settle_lanes",
                 stops=0.8,
             )

@@ -253,13 +253,13 @@ inline claim() {
 }
 
 /* The second statement of a settle, a reclaim or an operation. The first one changed job `ended` to `outcome`; 0 means
-   none. If the lane was `settled`, the statement does not look for a running job. */
-inline advance(may_chain, settled) {
+   none. The statement does not look for a running job. */
+inline advance(may_chain) {
 #ifndef ONE_SNAPSHOT
     take_snapshot();
 #endif
     seen[ended] = outcome;
-    d_step { if :: settled -> find_lowest() :: else -> find_holder() fi };
+    d_step { find_lowest() };
     started = 0; unblocked = 0; failed = false;
     if
     :: (holder != 0 && holder != ended && (seen[holder] == blocked || (may_chain && seen[holder] == pending))) ->
@@ -310,7 +310,7 @@ inline settle() {
         :: state[ended] == running && owner[ended] == me && token[ended] == my_token ->
 #endif
             assert(IS_NEWEST);
-            advance(chain, true);
+            advance(chain);
             if
             :: failed -> d_step { release_locks(); seen[1] = absent; seen[2] = absent; seen[3] = absent; holder = 0;
                                   unblocked = 0; ended = 0; has_lock = false; failed = false; chain = false; END }
@@ -320,7 +320,7 @@ inline settle() {
             d_step { release_locks(); ended = 0; outcome = absent };
 #ifndef UNORDERED
             /* The second statement still runs, and another relay may be running a job of the lane. */
-            advance(chain, true);
+            advance(chain);
 #endif
             if
             :: failed -> d_step { release_locks(); reset(); chain = false }
@@ -343,7 +343,7 @@ inline reclaim() {
         fi
     };
     if
-    :: ended -> outcome = pending; advance(false, false); commit_settle()
+    :: ended -> outcome = pending; advance(false); commit_settle()
     :: else -> d_step { reset() }
     fi
 }
@@ -420,13 +420,13 @@ proctype Operator(byte me) {
         if :: holder != 0 && state[holder] == blocked -> unblocked = holder :: else fi;
         commit_settle()
 #else
-        advance(false, false);
+        advance(false);
         commit_settle();
 #ifndef ONCE
         /* Once the lane is locked again, every transaction that began before the commit above has ended. Later
            transactions see the change. */
         lock_lane();
-        advance(false, false);
+        advance(false);
         commit_settle()
 #endif
 #endif

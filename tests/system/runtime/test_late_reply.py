@@ -16,7 +16,7 @@ async def test_renewal_does_not_report_the_lease_of_a_settled_job_as_lost(instal
     replied = []
 
     async def hold_the_settle(link, reply):
-        if reply and link.count("settle"):
+        if reply and link.count("settle_done"):
             await checked.wait()
         elif reply and link.count("lost_leases"):
             replied.append(link)

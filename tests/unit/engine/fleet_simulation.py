@@ -79,7 +79,7 @@ class Replica(PolicyHarness):
 
     def _claim(self, claim: FastClaim | BatchClaim) -> None:
         if isinstance(claim, FastClaim):
-            jobs = self.fleet.take(claim.candidate.name, claim.batch_size)
+            jobs = [job for turn in claim.candidates for job in self.fleet.take(turn.name, claim.batch_size)]
         else:
             jobs = [job for turn in claim.candidates for job in self.fleet.take(turn.name, turn.capacity.jobs)]
         self.fleet.statements += 1
@@ -90,7 +90,10 @@ class Replica(PolicyHarness):
         self.in_flight.update(job.destination for job in jobs)
         self.attempts += len(jobs)
         if isinstance(claim, FastClaim):
-            self.policy.on_fast_claim(claim, jobs, has_more=len(jobs) == claim.batch_size)
+            full = {
+                name for name, count in Counter(job.destination for job in jobs).items() if count == claim.batch_size
+            }
+            self.policy.on_fast_claim(claim, jobs, with_more=full)
         else:
             self.policy.on_batch_claim(claim, ClaimResult(jobs, []))
         if jobs:

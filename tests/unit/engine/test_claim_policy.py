@@ -27,7 +27,7 @@ def jobs(number: int) -> list[Job]:
     return [Job(n, "shop", "t", None, f"key-{n}", "x/y", b"{}", {}, attempts=1, claims=1) for n in range(number)]
 
 
-def names(claim: BatchClaim) -> list[str]:
+def names(claim: FastClaim | BatchClaim) -> list[str]:
     return [turn.name for turn in claim.candidates]
 
 
@@ -49,7 +49,7 @@ class Replica(PolicyHarness):
         """Completes a claim that started `found` jobs for `shop` and scanned `rows` rows (by default, `found`)."""
         rows = found if rows is None else rows
         if isinstance(claim, FastClaim):
-            self.policy.on_fast_claim(claim, jobs(found), has_more=rows > found)
+            self.policy.on_fast_claim(claim, jobs(found), with_more=["shop"] * (rows > found))
         else:
             scanned = [ScannedRange("shop", 1, rows, Cursor(NOW, 7))] if rows else []
             self.policy.on_batch_claim(claim, ClaimResult(jobs(found), scanned, left or {}))
@@ -305,8 +305,28 @@ def test_first_claim_for_an_idle_destination_is_a_fast_claim() -> None:
     replica = idle_replica()
     claim = replica.claim(found=1)
     assert isinstance(claim, FastClaim)
-    assert claim.batch_size == 4
+    assert claim.batch_size == 32
     assert replica.policy.next_claim_in_s() == math.inf
+
+
+def test_fast_claim_follows_a_batch_claim_only_if_that_started_every_due_job() -> None:
+    replica = idle_replica()
+    replica.claim(found=1, rows=2)
+    kinds = [type(replica.claim(found=1, rows=rows)) for rows in (2, 1, 1)]
+    assert kinds == [BatchClaim, BatchClaim, FastClaim]
+
+
+def test_fan_out_gets_one_fast_claim_and_only_the_destination_with_more_jobs_claims_again() -> None:
+    replica = idle_replica(SHOP, MAIL)
+    replica.policy.wake("shop")
+    replica.policy.wake("mail")
+    claim = replica.plan()
+    assert isinstance(claim, FastClaim)
+    assert names(claim) == ["shop", "mail"]
+    replica.complete_claim(claim, found=32, rows=33)
+    claim = replica.plan()
+    assert isinstance(claim, BatchClaim)
+    assert names(claim) == ["shop"]
 
 
 def test_batch_claim_follows_a_fast_claim_that_leaves_due_jobs() -> None:

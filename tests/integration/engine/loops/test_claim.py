@@ -170,7 +170,7 @@ async def test_batch_claim_picks_up_the_due_jobs_left_by_a_fast_claim(
     claim_loop.free = 64
     claim_loop.announce()
     await claim_loop.claim()
-    for due, found in ((1, 1), (6, 4), (0, 2)):
+    for due, found in ((1, 1), (33, 31), (0, 2)):
         await insert(connection, due)
         assert len(await claim_loop.claim()) == found
     assert claim_loop.policy.next_claim_in_s() == math.inf
