@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      f29174f8982d
+-- functions:      cf3b65f9ec33
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
