@@ -70,20 +70,20 @@ BEGIN
     ),
     compared AS MATERIALIZED (
         SELECT f.*, n.digest, s.digest AS old_digest, s.tenant AS old_tenant, s.problem AS old_problem,
-               s.is_recorded AS was_recorded,
+               s.is_recorded AS was_recorded, s.place,
                f.problem IS NULL AND ((n.digest, f.tenant) IS DISTINCT FROM (s.digest, s.tenant)
                                       OR resend_recorded AND s.is_recorded IS TRUE) AS is_changed,
                s.digest IS NULL OR f.tenant IS DISTINCT FROM s.tenant AS is_new
           FROM fresh f
          CROSS JOIN LATERAL (SELECT sha256(convert_to(f.payload, 'UTF8')) OFFSET 0) n (digest)
           LEFT JOIN LATERAL (
-               SELECT * FROM outbox.capture_document d WHERE d.capture = capture.name AND d.id = f.id OFFSET 0
-               ) s ON true
+               SELECT d.*, d.ctid AS place
+                 FROM outbox.capture_document d WHERE d.capture = capture.name AND d.id = f.id OFFSET 0) s ON true
     ),
+    -- With a list of ids, a plan made for an empty table can read all of the capture's digests.
     forgotten AS (
         DELETE FROM outbox.capture_document d
-         WHERE d.capture = capture.name
-           AND d.id = ANY (ARRAY(SELECT c.id FROM compared c WHERE c.digest IS NULL AND c.problem IS NULL))
+         WHERE d.ctid = ANY (ARRAY(SELECT c.place FROM compared c WHERE c.digest IS NULL AND c.problem IS NULL))
     ),
     remembered AS (
         INSERT INTO outbox.capture_document (capture, id, key, tenant, digest, is_recorded, problem)
