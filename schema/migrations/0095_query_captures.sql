@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      cf3b65f9ec33
+-- functions:      0288030d944a
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
