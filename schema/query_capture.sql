@@ -89,8 +89,8 @@ END
 $$;
 
 -- Creates, changes or repairs a query capture, and starts a comparison if documents may be outdated. The caller must
--- own the sources, and should first lock those whose triggers change; see outbox.begin_query_change.
-CREATE FUNCTION outbox.capture_query(name text, definition jsonb) RETURNS void
+-- own the sources. If `only_source` is given, the other sources get no triggers yet, and are not locked.
+CREATE FUNCTION outbox.capture_query(name text, definition jsonb, only_source text DEFAULT NULL) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
@@ -104,7 +104,8 @@ BEGIN
     FOR missing IN
         SELECT *
           FROM (SELECT t.*, bool_and(t.is_working) OVER (PARTITION BY t.trigger_name) AS are_all_working
-                  FROM outbox.query_triggers(name, definition) t) g
+                  FROM outbox.query_triggers(name, definition) t
+                 WHERE only_source IS NULL OR t.source = only_source) g
          WHERE CASE WHEN g.is_for_rows THEN NOT (g.are_all_working OR g.is_inherited)
                     ELSE NOT g.is_working AND outbox.owns_table(g.tbl) END
     LOOP
@@ -116,19 +117,14 @@ BEGIN
 END
 $$;
 
--- Does the waiting and the slow work of a change, so that the caller can lock the sources afterward and block the
--- application only briefly. After `is_removal`, the caller must call outbox.stop_query_capture or roll back.
-CREATE FUNCTION outbox.begin_query_change(name text, is_removal boolean) RETURNS void
+-- Waits for other changes and for a running batch, so that the application does not once the caller has locked a source.
+CREATE FUNCTION outbox.begin_query_change(name text) RETURNS void
     LANGUAGE plpgsql STRICT
     SECURITY DEFINER
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM outbox.lock_own_query_capture(name);
-    IF is_removal THEN
-        DELETE FROM outbox.capture_document d WHERE d.capture = name;
-        DELETE FROM outbox.capture_note n WHERE n.capture = name;
-    END IF;
 END
 $$;
 
@@ -139,10 +135,11 @@ CREATE FUNCTION outbox.stop_query_capture(name text) RETURNS boolean
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    earlier outbox.query_capture;
+    earlier CONSTANT outbox.query_capture := outbox.lock_own_query_capture(name);
 BEGIN
-    PERFORM outbox.begin_query_change(name, is_removal => true);
-    earlier := outbox.lock_own_query_capture(name);
+    -- The slow statements come first, because dropping the triggers blocks the application until the commit.
+    DELETE FROM outbox.capture_document d WHERE d.capture = name;
+    DELETE FROM outbox.capture_note n WHERE n.capture = name;
     DELETE FROM outbox.capture_scan s WHERE s.capture = name;
     UPDATE outbox.query_capture c
        SET removed_at = now(), error = NULL, error_since = NULL, failed_at = NULL, is_held = false

@@ -97,7 +97,7 @@ class CaptureRequest:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One transaction: stops the capture of the table `stops`, if any, and then defines `declared`, if any.
+    """One change: stops the capture of the table `stops`, if any, and then defines `declared`, if any.
 
     `before` is the capture that the step replaces or removes, unless that was removed on purpose. `locks` maps each
     table that the step locks to whether the lock also blocks reads. `definition` is what a query capture will store.

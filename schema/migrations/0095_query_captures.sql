@@ -76,8 +76,9 @@ CREATE FUNCTION outbox.query_captures()
     RETURNS TABLE (name text, definition jsonb, login text, state text, unwatched text[], error text,
                    error_since timestamptz, is_held boolean, oldest_note_at timestamptz, problems bigint, scans jsonb)
     LANGUAGE plpgsql AS 'BEGIN END';
-CREATE FUNCTION outbox.capture_query(name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
-CREATE FUNCTION outbox.begin_query_change(name text, is_removal boolean) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.capture_query(name text, definition jsonb, only_source text DEFAULT NULL) RETURNS void
+    LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.begin_query_change(name text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.stop_query_capture(name text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.lock_own_query_capture(name text) RETURNS outbox.query_capture LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.store_query_capture(name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';

@@ -1,8 +1,6 @@
 """Applies the steps that `relay.captures.planning` chooses, for `relay sync` and `relay run --migrate`.
 
-Planning needs no lock and no owner, except to validate queries. Each step then runs in its own transaction as the
-tables' owner, which locks the tables and plans again, so that a concurrent deployment or migration is never
-overwritten.
+Planning needs no lock and no owner, except to validate queries. `execution` then runs each step as the tables' owner.
 """
 
 import asyncio
@@ -24,8 +22,10 @@ from relay.database.connection.user_errors import translate_user_errors
 from relay.errors import RelayError
 from relay.model.captures import DeclaredQuery, QueryRecord, QueryShape
 from relay.multidb.directory import read_identity
-from relay.operator.captures import execution, tables
+from relay.operator.captures import tables
+from relay.operator.captures.execution import StepExecutor
 from relay.operator.captures.query_parsing import parse_query
+from relay.text.counts import join_names
 from relay.text.escaping import printable_sql
 from relay.text.messages import Advice, Message, format_message
 
@@ -79,15 +79,15 @@ class CaptureApplier:
 
     async def _plan(self, facts: CaptureFacts) -> list[Step]:
         def make_plan() -> list[Step]:
-            steps = plan(self._request, self._with_validations(facts))
+            steps = self._plan_validated(facts)
             return steps if self._section.capture_dsn else [self._require_owner(step, facts) for step in steps]
 
         self._mistakes.clear()
         await self._validate_queries([step for step in make_plan() if self._should_validate(step, facts)], facts)
         return make_plan()
 
-    def _with_validations(self, facts: CaptureFacts) -> CaptureFacts:
-        return replace(facts, shapes=self._shapes, mistakes=self._mistakes)
+    def _plan_validated(self, facts: CaptureFacts) -> list[Step]:
+        return plan(self._request, replace(facts, shapes=self._shapes, mistakes=self._mistakes))
 
     def _should_validate(self, step: Step, facts: CaptureFacts) -> bool:
         """A sync also validates an unchanged query if it can, because the application's schema may have changed."""
@@ -184,38 +184,16 @@ class CaptureApplier:
         return results
 
     async def _try(self, owner: Database, step: Step) -> Step:
+        executor = StepExecutor(owner, self._request, self._plan_validated)
         try:
             with translate_user_errors():
-                return await self._run(owner, step)
-        except _OvertakenError as overtaken:
-            remedy = "run `relay sync` again if this configuration is the newest"
-            advice = Advice(f"another session changed {step.table} meanwhile", remedy)
-            return replace(step, action="keep") if overtaken.is_done else step.blocked("raced", advice)
+                return await executor.run(step)
         except CONFLICT_ERRORS:
             remedy = "end that transaction (see pg_stat_activity) or wait for it, then run `relay sync`"
-            busy = " or ".join(map(str, step.locks)) or f"the capture {step.topic}"
+            busy = join_names(list(map(str, executor.locked)), 3) if executor.locked else f"the capture {step.topic}"
             return step.blocked("busy", Advice(f"another transaction holds a lock on {busy}", remedy))
         except RelayError as error:
             return step.blocked("rejected", Advice(str(error).removesuffix("."), "then run `relay sync` again", "; "))
-
-    async def _run(self, owner: Database, step: Step) -> Step:
-        # A replica keeps retrying, so its attempts are short. `relay sync` waits long enough to cancel autovacuum.
-        async with owner.transaction(wait_for_locks=not self._request.adds_only) as transaction:
-            await execution.lock(transaction, step)
-            facts = await read_facts(transaction, self._request)
-            steps = plan(self._request, self._with_validations(facts))
-            current = next((each for each in steps if (each.topic, each.table) == (step.topic, step.table)), None)
-            if current == step:
-                await execution.execute(transaction, step, facts)
-                return step
-            raise _OvertakenError(is_done=current is None or current.action == "keep")
-
-
-class _OvertakenError(Exception):
-    """Rolls back a step because another session has applied it, or has changed the facts that it was planned from."""
-
-    def __init__(self, *, is_done: bool) -> None:
-        self.is_done = is_done
 
 
 def _is_busy(step: Step) -> bool:

@@ -12,7 +12,7 @@ from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.captures.applying import CaptureApplier
 from tests.integration.cli.deployment import SEARCH, Deployment, deployment
-from tests.support.schema.captured import Shop, fetch_value, shop, shop_dsn
+from tests.support.schema.captured import PARTITIONED, Shop, fetch_value, shop, shop_dsn
 from tests.support.schema.queries import ISSUE_QUERY, ISSUE_TABLES, issue_capture
 from tests.support.waiting import eventually
 
@@ -193,21 +193,41 @@ async def test_check_compares_templates_with_the_querys_columns(deployment: Depl
 
 
 class TestLocks:
-    """The application holds `label`, and then writes to `issue`, which a sync locks first."""
-
     WAITING = "SELECT count(*) FROM pg_locks WHERE relation = %s::regclass AND NOT granted"
 
-    async def test_a_transaction_that_uses_the_opposite_order_succeeds(self, deployment: Deployment, shop: Shop):
-        shop.writer.execute("SET statement_timeout = '20s'")
+    async def test_no_source_is_locked_during_the_wait_for_another(self, deployment: Deployment, shop: Shop):
         with shop.writer.transaction():
             shop.writer.execute("INSERT INTO label VALUES (1)")
             syncing = asyncio.ensure_future(apply(deployment, issues(), adds_only=False))
             await eventually(lambda: fetch_value(shop.admin, self.WAITING, "label"))
-            await asyncio.to_thread(shop.writer.execute, "UPDATE issue SET views = 1")
+            shop.writer.execute("LOCK issue, comment, issue_label, repository NOWAIT")
         assert await syncing == "create"
 
-    async def test_a_replica_leaves_a_busy_source_alone(self, deployment: Deployment, shop: Shop):
+    async def test_a_replica_resumes_after_a_busy_source(self, deployment: Deployment, shop: Shop):
         with shop.writer.transaction():
             shop.writer.execute("INSERT INTO label VALUES (1)")
-            assert await apply(deployment, issues()) == "busy"
-        assert stored(shop)[0] == "none"
+            assert (await apply(deployment, issues()), stored(shop)[0]) == ("busy", "lost")
+        assert (await apply(deployment, issues()), stored(shop)[0]) == ("restore", "active")
+
+    async def test_locking_partitions_makes_no_transaction_a_deadlock_victim(self, deployment: Deployment, shop: Shop):
+        shop.owner.execute(PARTITIONED)
+        shop.admin.execute(f"ALTER DATABASE {shop.admin.info.dbname} SET deadlock_timeout = '100ms'".encode())
+        writer, captures = shop.connect("capture_writer"), issues(query="TABLE orders", sources={"app.orders": "id"})
+        with writer.transaction():
+            writer.execute("INSERT INTO high (id) VALUES (100)")
+            syncing = asyncio.ensure_future(apply(deployment, captures, adds_only=False))
+            await eventually(lambda: fetch_value(shop.admin, self.WAITING, "high"))
+            # After the sync's own deadlock check, only the writer could find the cycle.
+            await asyncio.to_thread(writer.execute, "SELECT pg_sleep(0.2); INSERT INTO low (id) VALUES (1)")
+        assert await syncing == "create"
+
+
+async def test_changed_links_and_a_renamed_source_leave_only_the_new_triggers(deployment: Deployment, shop: Shop):
+    query = "SELECT id FROM issue"
+    await deployment.sync(issues(query=query, sources={"app.issue": "id", "app.label": "id", "app.comment": "id"}))
+    shop.owner.execute("ALTER TABLE label RENAME TO tag")
+    captures = issues(query=query, sources={"app.issue": "id", "app.comment": "issue_id"})
+    assert await apply(deployment, captures, adds_only=False) == "change"
+    shop.writer.execute("INSERT INTO tag VALUES (1); INSERT INTO comment (issue_id) VALUES (7)")
+    notes = shop.admin.execute("SELECT source, column_name FROM outbox.capture_note").fetchall()
+    assert (stored(shop)[0], notes) == ("active", [("app.comment", "issue_id")])

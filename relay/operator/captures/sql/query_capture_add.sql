@@ -1,4 +1,4 @@
--- Creates or changes a query capture, or restores its triggers.
+-- Stores a query capture, and creates the triggers of the source `target`.
 --
 -- locks   those that query_capture_begin.sql and capture_lock.sql have taken.
-SELECT FROM outbox.capture_query(%(name)s::text, %(definition)s::jsonb)
+SELECT FROM outbox.capture_query(%(name)s::text, %(definition)s::jsonb, %(target)s::text)

@@ -1,4 +1,4 @@
 -- Removes a query capture.
 --
--- locks   those that query_capture_begin.sql and capture_lock.sql have taken.
+-- locks   the capture's row in outbox.query_capture. query_trigger_drop.sql has dropped the triggers already.
 SELECT FROM outbox.stop_query_capture(%(name)s::text)
