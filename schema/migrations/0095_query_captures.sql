@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      0288030d944a
+-- functions:      204ac347b086
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
