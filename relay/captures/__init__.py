@@ -13,7 +13,9 @@ capture code. The triggers are defined in schema/capture.sql, and snapshots in s
 | planning    | Decides how to apply the declared captures, explained by plan_messages; no I/O  |
 | steps       | The request, facts and steps of a plan                                          |
 | table_*     | The planning that is specific to table captures; no I/O                         |
-| query_*     | Plans, validates and serializes query captures; no I/O                          |
+| query_*     | Plans, validates, serializes and explains query captures; no I/O                |
+| queries     | Reads the state of query captures                                               |
+| refreshing  | The replica's loop, which runs the batches of query captures                    |
 | options     | Lists and compares a declared capture's options; no I/O                         |
 | declared    | Reads the facts for planning                                                    |
 | unapplied   | Describes a declared capture that is not applied; no I/O                        |

@@ -14,6 +14,7 @@ from relay.model.captures import (
     CaptureSnapshot,
     CaptureWarnings,
     ProblemKind,
+    QueryCapture,
 )
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.rules.matching.topics import matches
@@ -35,7 +36,7 @@ _RECIPIENTS = "for each destination that keeps a copy of the table"
 
 
 def subscribers_by_topic(
-    capture: CaptureDefinition, destinations: Mapping[str, Sequence[str]], catalog: Collection[str]
+    capture: CaptureDefinition | QueryCapture, destinations: Mapping[str, Sequence[str]], catalog: Collection[str]
 ) -> dict[str, list[str]]:
     """Returns the subscribers of each of the capture's topics. `destinations` maps names to topic patterns."""
     return {
@@ -207,7 +208,7 @@ def delivery_warnings(
             yield make_problem("snapshot_unfinished", "warning", cause, remedy)
 
 
-def map_remedies(capture: Capture, change: Callable[[str], str]) -> Capture:
+def map_remedies[Listed: (Capture, QueryCapture)](capture: Listed, change: Callable[[str], str]) -> Listed:
     """Returns the capture with `change` applied to the remedy of each problem."""
     problems = [make_problem(each.kind, each.level, each.cause, change(each.remedy)) for each in capture.problems]
     return replace(capture, problems=problems)

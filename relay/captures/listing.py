@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from relay.captures import drift
 from relay.captures import explanation as rules
+from relay.captures.queries import list_queries
 from relay.database.connection.pool import Database
 from relay.database.row import Row
 from relay.model.captures import (
@@ -17,6 +18,7 @@ from relay.model.captures import (
     CaptureProblem,
     CaptureSnapshot,
     CaptureWarnings,
+    QueryCapture,
 )
 from relay.text.counts import pluralize
 from relay.text.messages import Advice
@@ -29,7 +31,7 @@ _NEWEST_JOBS = 10_000
 
 @dataclass(frozen=True, slots=True)
 class CaptureList:
-    """The captured tables, ordered by topic.
+    """The captured tables and the query captures, each ordered by topic.
 
     `faulty_jobs` is the number of jobs at the destination capture-fault, which collects rows that could not be
     captured. 1,000 means "1,000 or more".
@@ -37,6 +39,7 @@ class CaptureList:
 
     captures: list[Capture]
     faulty_jobs: int
+    queries: list[QueryCapture]
 
     @property
     def faulty_jobs_advice(self) -> str | None:
@@ -64,8 +67,9 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
     [(faulty_jobs,)] = await database.fetch(
         "capture_faulty_jobs", {"destination": ERROR_DESTINATION, "cap": FAULTY_JOBS_CAP}
     )
+    queries = await list_queries(database)
     if not defined:
-        return CaptureList([], faulty_jobs)
+        return CaptureList([], faulty_jobs, queries)
     topics = [f"{capture.topic}.{each}" for capture in defined for each in EVENTS]
     registry, routed, snapshots, omitted_rows = await database.transact(
         ("registry", {}),
@@ -99,7 +103,7 @@ async def list_captures(database: Database, *, payloads: bool = True) -> Capture
             problems=[*capture.problems, *(warnings if capture.has_triggers else ())],
         )
 
-    return CaptureList([with_details(each) for each in defined], faulty_jobs)
+    return CaptureList([with_details(each) for each in defined], faulty_jobs, queries)
 
 
 async def defined_captures(database: Database) -> list[Capture]:

@@ -19,7 +19,8 @@ _POLL_S = 0.075
 _QUIET_POLL_S, _QUIET_AFTER_S = 0.5, 60.0
 # The pause is at least this multiple of the poll's duration, which grows with dead tuples while vacuum is held back.
 _COOLDOWN_FACTOR = 8
-_MAX_RETRY_S = 10.0
+#: The longest delay before a connected replica retries a failed batch.
+MAX_RETRY_S = 10.0
 # The pause after an error that the database could not record, and for which it therefore has no backoff.
 _ERROR_PAUSE_S = 1.0
 # A batch delays the application's migrations while it reads, so its timeout is this fraction of `statement_timeout_s`.
@@ -69,7 +70,7 @@ class CaptureLoop:
         if not self._has_captures():
             return math.inf
         began_s = time.monotonic()
-        rows = await self._database.fetch("capture_poll", {"max_capture_retry_s": _MAX_RETRY_S})
+        rows = await self._database.fetch("capture_poll", {"max_capture_retry_s": MAX_RETRY_S})
         now_s = time.monotonic()
         # The work that has waited longest goes first, so a capture's changes and scans take turns.
         for next_s, work in sorted((self._next_batch_s.get(work, -math.inf), work) for work in map(_Work._make, rows)):

@@ -9,6 +9,8 @@ import click
 from relay.captures.explanation import map_remedies, snapshot_command
 from relay.captures.export import export_captures
 from relay.captures.listing import defined_captures, faulty_jobs_advice, list_captures
+from relay.captures.queries import list_queries
+from relay.captures.query_problems import describe_scan
 from relay.captures.records import capture_records, query_records
 from relay.cli import output
 from relay.cli.groups import SuggestingGroup
@@ -16,16 +18,17 @@ from relay.cli.lists import ListResult, print_list
 from relay.cli.multidb.targets import run_on_all, select_database
 from relay.cli.options import SEND_AGAIN_EPILOG, add_options, destination_option, dry_run_option, json_option, not_blank
 from relay.cli.printing import print_notice, scope_commands
-from relay.cli.runner import async_command, keep_awake, load_settings, stop_on_signal
+from relay.cli.runner import async_command, current_actor, keep_awake, load_settings, open_database, stop_on_signal
 from relay.config import Settings
 from relay.config.sections import DatabaseSection
-from relay.model.captures import ERROR_DESTINATION, EVENTS, SHAPES, Capture
+from relay.model.captures import ERROR_DESTINATION, EVENTS, SHAPES, Capture, QueryCapture
 from relay.operator.captures import queries, tables
-from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG, Snapshot
+from relay.operator.captures.scans import Scans, StartedScan
+from relay.operator.captures.snapshot import DEFAULT_MAX_BACKLOG, Snapshot, SnapshotPreview
 from relay.text.counts import pluralize
 from relay.text.escaping import printable, printable_json
 from relay.text.messages import Message, format_message
-from relay.text.times import format_time
+from relay.text.times import format_duration, format_time
 
 _table_and_user = add_options(
     click.argument("table", callback=not_blank),
@@ -78,22 +81,25 @@ def capture(context: click.Context, /, *, as_json: bool) -> None:
 @json_option
 @async_command
 async def list_(context: click.Context, *, as_json: bool) -> int:
-    """List captured tables with their subscribers and any problems.
+    """List captured tables and query captures with their subscribers and any problems.
 
     \b
     Example: relay capture list --json | jq -r '.problems[].sentence'
     """
 
-    async def read(settings: Settings) -> ListResult[Capture]:
+    async def read(settings: Settings) -> ListResult[Capture | QueryCapture]:
         async with tables.connect(settings.database) as (database, user):
             if user.may_read:
                 listed = await list_captures(database)
-                captures, advice = listed.captures, listed.faulty_jobs_advice
+                captures, documents, advice = listed.captures, listed.queries, listed.faulty_jobs_advice
             else:
                 captures, advice = await defined_captures(database), None
-        problems = [] if as_json else [problem.sentence for captured in captures for problem in captured.problems]
-        rows = [map_remedies(entry, scope_commands) for entry in captures]
-        return ListResult(rows, notices=[*problems, *([advice] if advice else [])])
+                documents = await list_queries(database, may_read=False)
+        notices = [problem.sentence for each in captures for problem in each.problems]
+        notices += [notice for each in documents for notice in _query_notices(each)]
+        rows: list[Capture | QueryCapture] = [map_remedies(entry, scope_commands) for entry in captures]
+        rows += [map_remedies(entry, scope_commands) for entry in documents]
+        return ListResult(rows, notices=[*([] if as_json else notices), *([advice] if advice else [])])
 
     return await print_list(context, load_settings(context), read, _captures_text, as_json=as_json)
 
@@ -112,15 +118,24 @@ async def export(context: click.Context) -> None:
         click.echo(export_captures([*await capture_records(database), *await query_records(database)]))
 
 
-def _captures_text(captures: Sequence[Capture]) -> str:
+def _query_notices(query: QueryCapture) -> list[str]:
+    progress = [describe_scan(scan) for scan in query.scans if scan.finished_at is None]
+    progress += [f"the oldest unhandled change is {format_duration(query.lag_s)} old"] if query.lag_s >= 1 else []
+    return [*(problem.sentence for problem in query.problems), *(f"{query.topic}: {text}" for text in progress)]
+
+
+def _definition_cells(entry: Capture | QueryCapture) -> tuple[str, ...]:
+    if isinstance(entry, QueryCapture):
+        return "(query)", f"{entry.topic}.*", "row", "all", "any"
+    columns, changed = ", ".join(entry.columns or ["all"]), ", ".join(entry.changed or entry.columns or ["any"])
+    return entry.table, f"{entry.topic}.*", entry.shape, columns, changed
+
+
+def _captures_text(captures: Sequence[Capture | QueryCapture]) -> str:
     header = ("TABLE", "TOPICS", "SHAPE", "COLUMNS", "CHANGED", "TENANT", "SUBSCRIBED BY", "STATE")
     rows = [
         (
-            entry.table,
-            f"{entry.topic}.*",
-            entry.shape,
-            ", ".join(entry.columns or ["all"]),
-            ", ".join(entry.changed or entry.columns or ["any"]),
+            *_definition_cells(entry),
             entry.tenant or "-",
             "?" if entry.subscribers is None else ", ".join(entry.subscribers) or "none",
             ", ".join(dict.fromkeys(problem.kind.replace("_", " ") for problem in entry.problems)) or "ok",
@@ -279,6 +294,9 @@ async def snapshot(
     If the snapshot is interrupted, run the same command to resume it. If the previous snapshot finished, the command
     starts a new one.
 
+    For the name of a query capture, the command returns immediately, and replicas send every document in the
+    background. `relay capture` shows their progress. This needs the relay's own login, so --user is not used.
+
     \b
     Example: relay capture snapshot orders --dry-run --user shop
     Example: relay capture snapshot orders --destination search --user shop
@@ -288,20 +306,27 @@ async def snapshot(
     if abort and dry_run:
         raise click.UsageError("--dry-run cannot be used with --abort; `relay capture` shows unfinished snapshots")
     settings = await select_database(context)
+    if await queries.find_query(settings.database.as_user(user), table):
+        async with open_database(settings, wake=not (abort or dry_run)) as database:
+            scans = await Scans.find(database, table, current_actor())
+            if abort:
+                _print_aborted(_Aborted(table, destination, await scans.abort(destination)), as_json=as_json)
+            elif dry_run:
+                _print_preview(await scans.preview(destination), as_json=as_json)
+            else:
+                _print_started(await scans.snapshot(destination, backlog, to_all=to_all), as_json=as_json)
+        return
     async with (
         tables.owned_table(settings.database.as_user(user), table) as owned,
         keep_awake(settings, enabled=not (abort or dry_run)),
     ):
         sender, name = Snapshot(owned, destination, print_notice), printable(owned.name)
         if abort:
-            aborted = _Aborted(owned.name, destination, await sender.abort())
-            text = "snapshot aborted" if aborted.aborted else "no unfinished snapshot to abort"
-            output.print_result(aborted, f"{name}: {text}", json=as_json)
+            _print_aborted(_Aborted(owned.name, destination, await sender.abort()), as_json=as_json)
             return
         with stop_on_signal(sender.stop):
             if dry_run:
-                preview = await sender.preview()
-                output.print_result(preview, f"{name}: would send {preview.summary}", json=as_json)
+                _print_preview(await sender.preview(), as_json=as_json)
                 return
             result = await sender.run(backlog, to_all=to_all)
     text = f"{name}: snapshot finished, {pluralize(result.sent, 'row')} queued for {destination or 'its subscribers'}"
@@ -309,6 +334,46 @@ async def snapshot(
         text += f", {pluralize(result.held, 'row')} held at {ERROR_DESTINATION}"
         _warn(faulty_jobs_advice(result.held, cap=None))
     output.print_result(result, text, json=as_json)
+
+
+def _print_aborted(result: _Aborted, *, as_json: bool) -> None:
+    text = "snapshot aborted" if result.aborted else "no unfinished snapshot to abort"
+    output.print_result(result, f"{printable(result.table)}: {text}", json=as_json)
+
+
+def _print_preview(preview: SnapshotPreview, *, as_json: bool) -> None:
+    output.print_result(preview, f"{printable(preview.table)}: would send {preview.summary}", json=as_json)
+
+
+def _print_started(scan: StartedScan, *, as_json: bool) -> None:
+    what = "comparison" if scan.kind == "compare" else "snapshot"
+    text = f"{what} {'requested' if scan.is_new else 'already running'}; `relay capture` shows its progress"
+    output.print_result(scan, f"{scan.capture}: {scope_commands(text)}", json=as_json)
+
+
+@capture.command()
+@click.argument("name", callback=not_blank)
+@click.option(
+    "--all", "to_all", is_flag=True, help="Start a held comparison, which may send customers an event per document."
+)
+@json_option
+@async_command
+async def compare(context: click.Context, *, name: str, to_all: bool, as_json: bool) -> int:
+    """Compare the query capture NAME with what it has sent, and send the documents that are new, changed or gone.
+
+    Use a comparison after writes that bypassed the triggers. Replicas run it in the background, and `relay capture`
+    shows its progress. With multiple databases, the command applies to all of them unless you pass --database.
+
+    \b
+    Example: relay capture compare issues
+    """
+
+    async def work(settings: Settings) -> None:
+        async with open_database(settings, wake=True) as database:
+            scans = await Scans.find(database, name, current_actor())
+            _print_started(await scans.compare(to_all=to_all), as_json=as_json)
+
+    return await run_on_all(context, load_settings(context), work)
 
 
 @capture.command()

@@ -35,8 +35,8 @@ async def disarm_copy(
     """Empty the outbox in a copy of a production database, so that it cannot send to production receivers.
 
     This permanently deletes all jobs, timers, endpoints and their secrets, portal links and sessions, replays,
-    backfills and registered destinations. The audit log is kept. Run the command as the owner of the tables before
-    anything else uses the copy, then run `relay sync`.
+    backfills, registered destinations, and the waiting changes and digests of query captures. The audit log is kept.
+    Run the command as the owner of the tables before anything else uses the copy, then run `relay sync`.
 
     Anonymize the copy first. Captures are kept, so anonymizing a captured table afterward creates jobs that contain the
     original values. The command lists the captured tables.

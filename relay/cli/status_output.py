@@ -40,7 +40,7 @@ def status_text(status: Status, *, details: bool = False) -> str:
         lines.append(f"counts and delays for large backlogs were measured {format_duration(age_s)} ago")
     if status.endpoints and status.endpoints.counts.failing:
         lines.append(scope_commands(_FAILING_ENDPOINTS))
-    lines += map(scope_commands, timer_lines([status]))
+    lines += map(scope_commands, [*timer_lines([status]), *capture_lines([status])])
     lanes = [_lane_row(lane, status.cap) for lane in status.lanes if details or (lane.behind and lane.age_s >= LATE_S)]
     return join_sections(
         findings_lines(status.findings),
@@ -55,6 +55,15 @@ def timer_lines(statuses: Sequence[Status]) -> list[str]:
     """Returns a line with the next timer's due time, if there is a timer. The job counts do not include timers."""
     times = [status.next_timer_at for status in statuses if status.next_timer_at]
     return [f"the next timer is due at {format_time(min(times))}; see `relay timer list`"] if times else []
+
+
+def capture_lines(statuses: Sequence[Status]) -> list[str]:
+    """Returns a line with the age of the query captures' oldest unhandled change, which is not a job yet."""
+    lags = [(lag_s, name) for status in statuses for name, lag_s in status.capture_lag_s.items() if lag_s]
+    if not lags:
+        return []
+    lag_s, name = max(lags)
+    return [f"the oldest unhandled change of the capture {name} is {format_duration(lag_s)} old; see `relay capture`"]
 
 
 def join_sections(*parts: Sequence[str]) -> str:

@@ -257,6 +257,7 @@ class Sampler:
         return [
             *job_gauges,
             *_timer_gauges(scope),
+            Gauge("relay.captures.lag", "", "", scope.capture_lag_s),
             *_endpoint_gauges(endpoint_counts),
             *_vacuum_gauges(vacuum, marked=is_vacuum_blocked),
         ], watermark

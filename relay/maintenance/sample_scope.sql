@@ -2,6 +2,7 @@
 --   * the number of registered destinations;
 --   * `compared`: whether any live replica has configuration fingerprints for fingerprints.sql to compare;
 --   * the timer gauges, with the count capped at `cap`;
+--   * the age of the oldest change that a query capture has not handled;
 --   * the columns that determine whether an incident check is needed.
 --
 -- The check for broken captures scans pg_trigger. It therefore runs only in the first sample of each minute, and only
@@ -9,8 +10,8 @@
 -- uses the catalog's indexes.
 --
 -- locks   none.
--- index   destination_pkey; replica_pkey; timer_due and timer_failed, each from its start; one row of
---         outbox.unlisted_topic.
+-- index   destination_pkey; replica_pkey; timer_due, timer_failed and capture_note_age, each from its start; one row of
+--         outbox.unlisted_topic. outbox.query_capture is scanned.
 SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
        EXISTS (SELECT
                  FROM outbox.replica r
@@ -24,6 +25,10 @@ SELECT (SELECT count(*) FROM outbox.destination)::integer AS registered,
        (SELECT count(*)
           FROM (SELECT FROM outbox.timer t WHERE t.failed_at IS NOT NULL ORDER BY t.failed_at LIMIT %(cap)s) f
        ) AS timers_set_aside,
+       (SELECT greatest(date_part('epoch', now() - min(n.noted_at)), 0)
+          FROM outbox.query_capture c
+         CROSS JOIN LATERAL (SELECT o.noted_at FROM outbox.capture_note o WHERE o.capture = c.name ORDER BY o.noted_at LIMIT 1) n
+         WHERE c.removed_at IS NULL) AS capture_lag_s,
        e.subscribed,
        i.next_check_at IS NOT NULL AS has_next_check,
        (i.next_check_at <= now()) IS TRUE AS incidents_due,

@@ -36,6 +36,9 @@ ProblemKind = Literal[
     "no_subscriber",
     "snapshot_unfinished",
     "omitted",
+    "failing",
+    "held",
+    "unusable",
 ]
 
 
@@ -236,3 +239,45 @@ class Capture(CaptureDefinition):
     def has_triggers(self) -> bool:
         """False if the table has lost its triggers or is gone, so that only the capture's record remains."""
         return all(problem.kind not in ("lost", "table_gone") for problem in self.problems)
+
+
+@dataclass(frozen=True, slots=True)
+class CaptureScan:
+    """The progress of a running or finished scan of all of a query capture's documents.
+
+    A `record` scan is the first scan of a capture with a tenant, and sends nothing. `examined` counts the keys read,
+    and `sent` the events queued. `waits_for` is the receiver whose backlog pauses the scan, or "" if there is none.
+    """
+
+    kind: Literal["compare", "snapshot", "record"]
+    destination: str | None
+    examined: int
+    sent: int
+    waits_for: str | None
+    started_at: datetime
+    stepped_at: datetime
+    finished_at: datetime | None
+
+
+@dataclass(frozen=True, slots=True)
+class QueryCapture:
+    """The state of a query capture.
+
+    `lag_s` is the age of the oldest change that no replica has handled, or 0. `unwatched` lists the sources without
+    working triggers, and `unusable` counts the documents that cannot be sent, up to 1,000. `is_held` is true while a
+    comparison waits for an operator. `subscribers` is as for a captured table.
+    """
+
+    topic: str
+    key: str
+    tenant: str | None
+    sources: list[str]
+    unwatched: list[str]
+    lag_s: float
+    error: str | None
+    error_since: datetime | None
+    is_held: bool
+    unusable: int
+    scans: list[CaptureScan]
+    subscribers: list[str] | None
+    problems: list[CaptureProblem]

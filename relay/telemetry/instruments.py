@@ -520,6 +520,7 @@ INSTRUMENTS = (
     _sampled_gauge(
         "relay.timers.set_aside", "{timer}", (), "Timers whose jobs the database rejected, counted up to 5,000."
     ),
+    _sampled_gauge("relay.captures.lag", "s", (), "Age of the oldest change that a query capture has not handled."),
     _sampled_gauge(
         "relay.endpoints", "{endpoint}", ("state",), "Endpoints that are active, failing, paused or disabled."
     ),

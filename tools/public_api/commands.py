@@ -69,6 +69,8 @@ LAST = (
     "capture snapshot public.sale --destination billing --json",
     "capture snapshot public.sale --destination billing --abort --json",
     "capture snapshot public.sale --destination unknown",
+    "capture compare sales --all --json",
+    "capture snapshot sales --destination billing --json",
     "capture list --json",
     "capture --json",
     "capture export",

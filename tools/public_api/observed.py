@@ -11,6 +11,7 @@ from relay.local.sandbox import Sandbox
 from tests.support.installation import Installation, Replica
 from tests.support.postgres import Postgres
 from tests.support.receiver import Receiver
+from tests.support.schema.tracker import sale_capture
 from tests.support.telemetry.collector import Collector
 from tests.support.waiting import WAIT_TIMEOUT_S
 from tools.public_api import commands, server, shapes, sql
@@ -83,6 +84,7 @@ async def _operate(outbox: Outbox) -> set[str]:
         await outbox.wait_for(RUNNING_REPLAYS)
         outbox.configure("archive")
         await outbox.connection.execute(TABLES)
+        await outbox.connection.execute(sale_capture("sales"))
         return found | await commands.run(outbox, commands.LAST) | await web.request(server.LAST)
 
 

@@ -255,6 +255,14 @@ groups:
         annotations:
           summary: Timers{{ with $labels.database }} in database {{ . }}{{ end }} could not fire because their jobs were rejected; run `relay timer list --set-aside` to see the errors
 
+      - alert: RelayCaptureStuck
+        expr: max by (namespace, job, database) (relay_captures_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A query capture{{ with $labels.database }} in database {{ . }}{{ end }} is {{ $value | humanizeDuration }} behind; run `relay capture` to see why
+
       - alert: RelayConfigurationRefused
         expr: max by (namespace, job) (relay_config_outdated) > 0
         for: 5m

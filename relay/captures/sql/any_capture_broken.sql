@@ -1,7 +1,8 @@
--- Included by other statements: whether any capture may be broken (the finding capture_broken). Reads only the system
--- catalog and outbox.capture_record.
+-- Included by other statements: whether any capture may be broken (the finding capture_broken) or failing (the finding
+-- capture_stuck). Reads only the system catalog and the captures' own tables.
 (EXISTS (SELECT
            FROM outbox.captures() c
           GROUP BY c.topic
          HAVING count(*) > 1 OR bool_or(c.missing <> '{}' OR NOT c.key_is_primary))
- OR EXISTS (SELECT FROM outbox.capture_records() r WHERE r.state IN ('disabled', 'replaced', 'lost')))
+ OR EXISTS (SELECT FROM outbox.capture_records() r WHERE r.state IN ('disabled', 'replaced', 'lost'))
+ OR EXISTS (SELECT FROM outbox.query_captures() q WHERE q.state IN ('disabled', 'lost') OR q.error IS NOT NULL))

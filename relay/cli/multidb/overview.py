@@ -7,6 +7,7 @@ from relay.cli.findings_output import merged_findings_lines
 from relay.cli.output import json_line, table
 from relay.cli.status_output import (
     NUMBER_COLUMNS,
+    capture_lines,
     destination_lines,
     detail_sections,
     join_sections,
@@ -145,7 +146,11 @@ def overview_text(databases: Sequence[DatabaseOverview], list_findings: Sequence
         if details and overview.status
     ]
     return join_sections(
-        findings, destinations, lines, *detail_blocks, [*_endpoint_lines(statuses), *timer_lines(statuses), total]
+        findings,
+        destinations,
+        lines,
+        *detail_blocks,
+        [*_endpoint_lines(statuses), *timer_lines(statuses), *capture_lines(statuses), total],
     )
 
 

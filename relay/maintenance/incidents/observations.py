@@ -1,6 +1,6 @@
 """Converts gauges and diagnosed problems (findings) into the observations that open and close incidents. No I/O."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
 from relay.model.captures import ERROR_DESTINATION
@@ -26,6 +26,7 @@ INCIDENT_CODES: frozenset[FindingCode] = frozenset(
         "timers_overdue",
         "timers_set_aside",
         "capture_broken",
+        "capture_stuck",
         "capture_rows_unusable",
     }
 )
@@ -40,7 +41,9 @@ _SYMPTOM_THRESHOLDS = {
     "relay.jobs.unrouted": 1.0,
     "relay.timers.lateness": LATE_S,
     "relay.timers.set_aside": 1.0,
+    "relay.captures.lag": LATE_S,
 }
+_SUBJECT_PREFIXES: Mapping[FindingCode, str] = {"capture_broken": "table", "capture_stuck": "capture"}
 
 
 def has_symptoms(sample: Collection[tuple[str, str, str, float]], *, before_sleep: bool) -> bool:
@@ -84,7 +87,7 @@ def observe(status: Status, facts: FindingFacts, *, only_events: Collection[str]
 def _subject(finding: Finding) -> str:
     # The prefix keeps a subject such as `routing` distinct from a destination of the same name, because destination
     # names cannot contain a colon.
-    return f"table:{printable(finding.subject)}" if finding.code == "capture_broken" else f"outbox:{finding.subject}"
+    return f"{_SUBJECT_PREFIXES.get(finding.code, 'outbox')}:{printable(finding.subject)}"
 
 
 def _blocks_jobs(destination: DestinationStatus) -> bool:

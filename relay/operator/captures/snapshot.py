@@ -22,8 +22,8 @@ from relay.text.messages import Advice, Message
 #: The snapshot pauses when a receiver has this many waiting jobs, because live row changes queue behind them.
 DEFAULT_MAX_BACKLOG = 2_000
 _BATCH_SIZE = 500
-# A table with more rows is not counted, and the planner's estimate is used instead.
-_MAX_COUNTED_ROWS = 100_000
+#: A table with more rows is not counted, and the planner's estimate is used instead.
+MAX_COUNTED_ROWS = 100_000
 _PAUSE_S = 0.1
 _PROGRESS_INTERVAL_S = 5.0
 
@@ -62,9 +62,17 @@ class SnapshotPreview:
         names = ["customer endpoints" if name == ALL_ENDPOINTS else name for name in self.recipients]
         rows = max(self.estimated_rows - self.sent_before, 0)
         amount = f"about {pluralize(rows, 'more row' if self.sent_before else 'row')}"
-        if self.estimated_rows == _MAX_COUNTED_ROWS:
+        if self.estimated_rows == MAX_COUNTED_ROWS:
             amount = amount.replace("about", "at least")
         return f"{amount} as {self.topic} to {', '.join(names)}"
+
+    def require_consent(self, *, to_all: bool) -> None:
+        """Raises RelayError if the snapshot has several receivers and `to_all` is false."""
+        if not to_all and (len(self.recipients) > 1 or ALL_ENDPOINTS in self.recipients):
+            raise RelayError(
+                f"this would send {self.summary}, which may treat old rows as new: choose one recipient with "
+                "--destination, or pass --all"
+            )
 
 
 class Snapshot:
@@ -104,10 +112,10 @@ class Snapshot:
                 self._report(Advice(problem.cause, remedy))
             else:
                 self._report(Message("warning: ", problem.sentence))
-        [row] = await self._fetch("snapshot_preview", cap=_MAX_COUNTED_ROWS)
+        [row] = await self._fetch("snapshot_preview", cap=MAX_COUNTED_ROWS)
         if not row.recipients:
             raise await self._no_recipient_error()
-        is_exact = row.counted_rows < _MAX_COUNTED_ROWS
+        is_exact = row.counted_rows < MAX_COUNTED_ROWS
         rows = row.counted_rows if is_exact else max(row.counted_rows, self._table.estimated_rows)
         topic = f"{capture.topic}.created"
         return SnapshotPreview(self._table.name, self._destination, topic, row.recipients, rows, row.sent_before)
@@ -119,11 +127,7 @@ class Snapshot:
         receivers would and `to_all` is false.
         """
         preview = await self.preview()
-        if not to_all and (len(preview.recipients) > 1 or ALL_ENDPOINTS in preview.recipients):
-            raise RelayError(
-                f"this would send {preview.summary}, which may treat old rows as new: choose one recipient with "
-                "--destination, or pass --all"
-            )
+        preview.require_consent(to_all=to_all)
         self._estimated_rows = preview.estimated_rows
         self._report(f"{self._table.name}: sending {preview.summary}")
         [started] = await self._fetch("snapshot_start")

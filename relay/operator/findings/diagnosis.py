@@ -10,6 +10,7 @@ from datetime import datetime
 
 from relay.captures import declared
 from relay.captures.listing import captures_with_errors, truncated_captures
+from relay.captures.queries import list_queries
 from relay.database.connection.errors import PRIVILEGE_ERRORS
 from relay.database.connection.pool import Database
 from relay.database.row import Row
@@ -66,7 +67,9 @@ async def diagnose_with_facts(
     found = [*outbox_rules.findings(status, facts), *destination_rules.findings(status, facts)]
     if vacuum := outbox_rules.vacuum_finding(status.vacuum_holder, await _table_finding(database)):
         found.append(vacuum)
-    return replace(status, findings=sort_by_severity(found), next_timer_at=facts.next_timer_at), facts
+    lags_s = {each.topic: each.lag_s for each in facts.query_captures}
+    status = replace(status, next_timer_at=facts.next_timer_at, capture_lag_s=lags_s)
+    return replace(status, findings=sort_by_severity(found)), facts
 
 
 async def sample_job_hashes(database: Database) -> frozenset[int]:
@@ -137,6 +140,7 @@ async def _load_facts(
         captures=captures,
         truncated=await truncated_captures(database, captures),
         unapplied_captures=await declared.find_unapplied(database, expected.captures),
+        query_captures=await list_queries(database),
         table_problems=await _table_problems(database),
         visited_every_s=every_s,
         replica_findings={row.replica: parse_findings(row.findings) for row in reported},

@@ -11,7 +11,7 @@ from relay.captures.truncation import Subscriber
 from relay.config import Settings
 from relay.config.destinations import DestinationSettings
 from relay.config.resolve import resolve_requests
-from relay.model.captures import Capture, Declared
+from relay.model.captures import Capture, Declared, QueryCapture
 from relay.model.destination import Destination
 from relay.model.finding import Finding
 from relay.model.subscription import UnlistedTopic
@@ -186,6 +186,7 @@ class FindingFacts:
     truncated: Sequence[Capture] = ()
     #: The declared captures that `relay sync` would have to apply.
     unapplied_captures: Sequence[Step] = ()
+    query_captures: Sequence[QueryCapture] = ()
     #: Whether the server or database is read-only by default.
     read_only: bool = False
 

@@ -1,7 +1,7 @@
 """Rules that derive findings about a database as a whole, rather than about one destination. Performs no I/O."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 
@@ -9,7 +9,7 @@ from relay.captures.drift import missed_warnings
 from relay.captures.listing import faulty_jobs_advice
 from relay.captures.truncation import find_mirrors, stale_copy_advice
 from relay.captures.unapplied import explain_unapplied, is_never_captured
-from relay.model.captures import ERROR_DESTINATION
+from relay.model.captures import ERROR_DESTINATION, ProblemKind, QueryCapture
 from relay.model.endpoints import ALL_ENDPOINTS
 from relay.model.finding import MAX_TOPICS, Finding, FindingCode, make_finding
 from relay.operator.findings import destination_rules, headline_counts, table_rules
@@ -22,6 +22,13 @@ from relay.text.copy_advice import with_copy_warning
 from relay.text.counts import join_names, pluralize
 from relay.text.messages import Advice
 from relay.text.times import exact_duration, format_duration
+
+_QUERY_PROBLEM_CODES: Mapping[ProblemKind, FindingCode] = {
+    "lost": "capture_stuck",
+    "failing": "capture_stuck",
+    "held": "capture_held",
+    "unusable": "capture_documents_unusable",
+}
 
 
 def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
@@ -37,6 +44,8 @@ def findings(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     yield from _timers(status, facts)
     yield from _captures(status, facts)
     yield from _unapplied_captures(facts)
+    for capture in facts.query_captures:
+        yield from _query_capture(capture, status, facts)
     yield from _endpoints(status, facts)
     yield from _missing_topics(facts)
     if status.is_served:
@@ -116,9 +125,14 @@ def _unrouted(status: Status, facts: FindingFacts) -> Finding:
     return replace(finding, headline=f"{size} {'has' if status.unrouted == 1 else 'have'} no destination")
 
 
+def _is_overdue(waited_s: float, facts: FindingFacts) -> bool:
+    """Whether work that any replica can do has waited too long, even for a sleeping database."""
+    return waited_s >= destination_rules.LATE_S + max(facts.visited_every_s.values(), default=0.0)
+
+
 def _timers(status: Status, facts: FindingFacts) -> Iterator[Finding]:
     late_s = facts.age_s(facts.next_timer_at)
-    if status.is_served and late_s >= destination_rules.LATE_S + max(facts.visited_every_s.values(), default=0.0):
+    if status.is_served and _is_overdue(late_s, facts):
         cause = f"a timer has been due for {format_duration(late_s)} but has not fired"
         remedy = "end the transaction that holds a lock on the first timer in `relay timer list`"
         yield make_finding("timers_overdue", "timers", cause, remedy, facts.next_timer_at)
@@ -155,6 +169,24 @@ def _captures(status: Status, facts: FindingFacts) -> Iterator[Finding]:
 def _unapplied_captures(facts: FindingFacts) -> Iterator[Finding]:
     for step in filter(is_never_captured, facts.unapplied_captures):
         yield _finding_from_advice("capture_broken", str(step.table), explain_unapplied(step))
+
+
+def _query_capture(capture: QueryCapture, status: Status, facts: FindingFacts) -> Iterator[Finding]:
+    name, found = capture.topic, dict[FindingCode, Finding]()
+    for problem in capture.problems:
+        if problem.kind in ("lost", "disabled") and capture.unwatched:
+            yield make_finding("capture_broken", capture.unwatched[0], problem.cause, problem.remedy)
+        elif code := _QUERY_PROBLEM_CODES.get(problem.kind):
+            since = capture.error_since if code == "capture_stuck" else None
+            found.setdefault(code, make_finding(code, name, problem.cause, problem.remedy, since))
+    yield from found.values()
+    if status.is_served and "capture_stuck" not in found and _is_overdue(capture.lag_s, facts):
+        cause = f"the oldest change that {name} has not handled is {format_duration(capture.lag_s)} old"
+        remedy = (
+            "unless replicas are catching up with a bulk change, check that the query's lookups have indexes, "
+            "and that no open transaction locks the capture's row in outbox.query_capture"
+        )
+        yield make_finding("capture_stuck", name, cause, remedy, facts.time_ago(capture.lag_s))
 
 
 def _endpoints(status: Status, facts: FindingFacts) -> Iterator[Finding]:

@@ -4,7 +4,7 @@
 -- `sessions` lists the user and application name of other sessions. The relay's commands are excluded, because this
 -- command itself uses several connections. These pg_stat_activity columns are visible to every role, and autovacuum is
 -- excluded because it has no user. `referring` lists application tables with a foreign key into the outbox schema,
--- which would make TRUNCATE fail. `captures` lists the captured tables.
+-- which would make TRUNCATE fail. `captures` lists the captured tables and the sources of query captures.
 --
 -- locks   none.
 -- index   job_pkey. The other tables are read without an order.
@@ -20,7 +20,12 @@ SELECT current_database()::text AS database,
                JOIN pg_class c ON c.oid = k.confrelid
               WHERE c.relnamespace = 'outbox'::regnamespace AND c.relname NOT IN ('migration', 'operation')
               ORDER BY 1) AS referring,
-       ARRAY(SELECT DISTINCT c.tbl::text FROM outbox.captures() c ORDER BY 1) AS captures,
+       ARRAY(SELECT c.tbl::text FROM outbox.captures() c
+              UNION
+             SELECT format('%%I.%%I', s ->> 'schema', s ->> 'table')
+               FROM outbox.query_capture q, jsonb_array_elements(q.definition -> 'sources') s
+              WHERE q.removed_at IS NULL
+              ORDER BY 1) AS captures,
        (SELECT count(*) FROM (SELECT FROM outbox.endpoint LIMIT %(cap)s) e) AS endpoints,
        (SELECT count(*) FROM (SELECT FROM outbox.job k ORDER BY k.id LIMIT %(cap)s) j) AS jobs,
        (SELECT count(*) FROM (SELECT FROM outbox.timer LIMIT %(cap)s) t) AS timers,

@@ -34,7 +34,7 @@ class DisarmResult:
     portal_sessions: int
     destinations: int
     timers: int
-    #: The captured tables, whose triggers are kept.
+    #: The captured tables and the sources of query captures, whose triggers are kept.
     captures: list[str]
 
 
@@ -59,7 +59,7 @@ async def disarm_copy(
     if not dry_run:
         detail = as_jsonb({"database": name, **({"why": why} if why else {})})
         operation = {"actor": actor, "verb": "disarm-copy", "job_id": None, "destination": None, "detail": detail}
-        await database.transact(("copy_truncate", {}), ("operation", operation))
+        await database.transact(("copy_truncate", {}), ("copy_reset_captures", {}), ("operation", operation))
     return facts.into(DisarmResult, dry_run=dry_run)
 
 

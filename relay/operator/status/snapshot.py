@@ -180,8 +180,9 @@ class Status:
     they are disabled and none exist.
 
     `vacuum_holder` is None unless something is blocking vacuum. `asleep` is None unless the database is sleeping, in
-    which case `replicas` is empty but the database is still served. `findings` and `next_timer_at` are filled in only
-    by `relay.operator.findings.diagnosis.diagnose`.
+    which case `replicas` is empty but the database is still served. `capture_lag_s` has the age of each query
+    capture's oldest unhandled change. It, `findings` and `next_timer_at` are filled in only by
+    `relay.operator.findings.diagnosis.diagnose`.
     """
 
     cap: int
@@ -198,6 +199,7 @@ class Status:
     unrouted_more: bool = False
     next_timer_at: datetime | None = None
     count_age_s: float | None = None
+    capture_lag_s: dict[str, float] = field(default_factory=dict)
 
     @property
     def is_served(self) -> bool:

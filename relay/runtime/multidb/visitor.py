@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from relay import __version__
 from relay.captures import declared
+from relay.captures.refreshing import MAX_RETRY_S
 from relay.config.sections import DatabaseSection
 from relay.database.connection.errors import SCHEMA_ERRORS
 from relay.database.connection.pool import Database
@@ -257,12 +258,12 @@ class Visitor:
         return VisitOutcome(work, details.identity, details, visit.incidents_due)
 
     def _parameters(self, *, waking: bool) -> Parameters:
-        process, name = self._process, self._section.name
+        process, section, name = self._process, self._section, self._section.name
         findings = process.findings.for_visits(time.time())
         return {
             "name": process.locked_by,
             "version": __version__,
-            "every_s": self._section.visit_s,
+            "every_s": section.visit_s,
             "destinations": sorted(process.destinations),
             "skipping": process.skip_dead_destinations,
             "held": process.scheduler.blocked_destinations(name, retry=False, waking=waking),
@@ -273,7 +274,7 @@ class Visitor:
             "until_idle": process.until_idle,
             "maintenance_every_s": self._maintenance_interval_s(),
             # A broken capture is retried at about every visit, but rarely enough that the database can sleep.
-            "max_capture_retry_s": max(self._section.visit_s / 2, 4 * (self._section.sleep_after_s or 0.0)),
+            "max_capture_retry_s": max(section.visit_s / 2, 4 * (section.sleep_after_s or 0.0), MAX_RETRY_S),
             "captures": declared.to_parameter(process.settings.declared_captures()),
             "findings": as_jsonb(findings) if findings else None,
         }

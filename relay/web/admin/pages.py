@@ -8,6 +8,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from relay.captures.listing import FAULTY_JOBS_CAP
+from relay.captures.query_problems import describe_scan
 from relay.endpoints.scope import is_endpoint_name
 from relay.model.captures import ERROR_DESTINATION
 from relay.model.discard import ALL_REASONS, REDRIVABLE_REASONS
@@ -326,4 +327,5 @@ class OutboxPages(Pages):
             listed=listed,
             fault_destination=ERROR_DESTINATION,
             fault_count_cap=FAULTY_JOBS_CAP,
+            describe_scan=describe_scan,
         )

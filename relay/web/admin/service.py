@@ -438,12 +438,14 @@ class AdminService:
         return await audit_log(self._database, destination=destination, job_id=None, limit=MAX_AUDIT_ENTRIES)
 
     async def captures(self, role: Role | None) -> CaptureList:
-        """Returns the tables that have change data capture."""
+        """Returns the captured tables and the query captures."""
         listed = await list_captures(self._database, payloads=self.shows_payloads(role))
-        captures = [
-            map_remedies(capture, lambda message: scope_to_database(message, self.name)) for capture in listed.captures
-        ]
-        return replace(listed, captures=captures)
+
+        def scope(message: str) -> str:
+            return scope_to_database(message, self.name)
+
+        captures = [map_remedies(capture, scope) for capture in listed.captures]
+        return replace(listed, captures=captures, queries=[map_remedies(query, scope) for query in listed.queries])
 
     def shows_payloads(self, role: Role | None) -> bool:
         """Whether this role may see payloads and the responses of receivers."""

@@ -7,6 +7,7 @@ import click
 
 from relay.cli.main import main
 from tests.integration.growth.cases import Case, GrowthLimit, filter_values
+from tests.support.schema.tracker import sale_capture
 
 BOUNDED, STEPS = GrowthLimit.BOUNDED, GrowthLimit.STEPS
 
@@ -91,6 +92,7 @@ def _remove_billing(outbox) -> None:
 def _create_table(outbox) -> None:
     outbox.connection.execute("CREATE TABLE public.sale (id integer PRIMARY KEY, account text)")
     outbox.connection.execute("INSERT INTO public.sale VALUES (1, 'acme')")
+    outbox.connection.execute(sale_capture("sales"))
 
 
 _COPYING = {"script": _add_archive, "interrupted_in": "backfill_copy"}
@@ -229,6 +231,8 @@ CHANGES = [
         "capture snapshot public.sale --all --dry-run",
         "capture snapshot public.sale --destination search",
         "capture snapshot public.sale --destination search --abort",
+        "capture compare sales --all",
+        "capture snapshot sales --destination search",
         "capture dismiss public.sale",
         "capture remove public.sale",
         story="capture",

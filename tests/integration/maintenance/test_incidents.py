@@ -17,6 +17,7 @@ from relay.telemetry.counters import Counters
 from tests.support.engine.jobs import Jobs
 from tests.support.incident_tracker import check_twice, make_tracker
 from tests.support.queries import rows
+from tests.support.schema.queries import STUCK_CAPTURE
 from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
@@ -43,6 +44,7 @@ CAUSES = {
     "jobs_unrouted": ("outbox:routing", "INSERT INTO outbox.job (topic, payload) VALUES ('typo', '1')"),
     "timers_overdue": ("outbox:timers", TIMER),
     "timers_set_aside": ("outbox:timers", TIMER + ", failed_at = now(), error = 'no'"),
+    "capture_stuck": ("capture:issues", STUCK_CAPTURE),
     "capture_rows_unusable": ("outbox:captures", LATE.format("capture-fault")),
 }
 DELIVER = "DELETE FROM outbox.job WHERE destination = 'billing' AND status <> 'done'"

@@ -5,6 +5,8 @@ import pytest
 from relay.web.admin.access import Role
 from tests.support.samples import ASLEEP
 from tests.support.schema.captured import REBUILD, Shop, shop, shop_dsn
+from tests.support.schema.queries import ISSUE_QUERY
+from tests.support.schema.tracker import Tracker
 from tests.support.web.dashboard import TOKENS, log_in, multidb_site, site
 from tests.support.web.fake_sleep import FakeSleepSource
 
@@ -71,3 +73,23 @@ async def test_page_shows_a_lost_capture_with_the_command_that_restores_it(shop:
         await log_in(viewer, TOKENS["viewer"])
         page = (await viewer.get("/admin/databases/north/captures")).text
     assert "relay capture add app.orders --topic orders --column id --database north" in page
+
+
+async def test_page_and_api_show_a_query_capture_with_its_error_and_progress(shop: Shop) -> None:
+    tracker = Tracker(shop)
+    tracker.owner.execute('ALTER TABLE issue RENAME title TO "<b>"')
+    tracker.start(query=ISSUE_QUERY.replace("i.title", 'i."<b>"'))
+    tracker.owner.execute('ALTER TABLE issue RENAME "<b>" TO title; UPDATE issue SET views = 1')
+    tracker.refresh()
+    async with (
+        multidb_site({"": shop.dsn}) as found,
+        found.browser() as viewer,
+        found.api_client(TOKENS["viewer"]) as program,
+    ):
+        await log_in(viewer, TOKENS["viewer"])
+        page = (await viewer.get("/admin/captures")).text
+        [query] = (await program.get("/admin/api/v1/captures")).json()["queries"]
+    assert ([each["kind"] for each in query["problems"]], query["subscribers"]) == (["failing"], ["search"])
+    assert "<b>" not in page
+    for shown in ("i.&lt;b&gt; does not exist", "app.issue_label", "comparison: 3 documents read, 2 events queued"):
+        assert shown in page

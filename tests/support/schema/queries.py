@@ -20,6 +20,13 @@ SELECT i.id, i.title, r.name AS repository,
   FROM issue i JOIN repository r ON r.id = i.repo_id
  WHERE NOT r.is_private
 """
+#: Stores a capture with an hour-old change, which replicas cannot handle because the capture's reader does not exist.
+STUCK_CAPTURE = """
+SELECT outbox.prepare_capture();
+INSERT INTO outbox.query_capture (name, definition, login)
+VALUES ('issues', '{"key": "id", "sources": []}', current_user);
+INSERT INTO outbox.capture_note (capture, noted_at) VALUES ('issues', now() - interval '1 h')
+"""
 
 
 def issue_capture(schema: str = "public", **overrides: object) -> dict[str, Any]:

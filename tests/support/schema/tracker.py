@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from psycopg import sql
 from psycopg.rows import dict_row
 from psycopg.types.json import Jsonb
 
@@ -49,6 +50,13 @@ def definition(schema: str = "app", **overrides: object) -> dict[str, Any]:
         "sources": [source(table, link, schema=schema) for table, link in links.items()],
         "ignored": [],
     } | overrides
+
+
+def sale_capture(name: str) -> sql.Composed:
+    """Returns the SQL that applies a query capture of the table `public.sale`."""
+    sources = [source("sale", "id", schema="public")]
+    stored = definition("public", query="SELECT id FROM sale", sources=sources, key_origin=None)
+    return sql.SQL("SELECT outbox.capture_query({}, {})").format(name, Jsonb(stored))
 
 
 class Tracker:

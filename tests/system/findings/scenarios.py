@@ -441,6 +441,47 @@ async def captured_table_is_swapped_for_another(harness):
     await harness.receiver.wait_for(1)
 
 
+async def capture_query(harness, columns, **options):
+    """Declares and applies a capture of `SELECT id, columns FROM orders`, whose events `shop` receives."""
+    for dsn in harness.dsns.values():
+        await run(dsn, "CREATE TABLE IF NOT EXISTS orders (id int PRIMARY KEY, note text)")
+    query = {"query": f"SELECT id, {columns} FROM orders", "key": "id", "sources": {"orders": "id"}, **options}
+    await harness.prepare(captures={"order": query})
+
+
+@scenario(None, "capture_stuck", checked=1)
+async def column_of_a_captured_query_is_renamed(harness):
+    await capture_query(harness, "note")
+    await harness.restart()
+    await harness.sql("ALTER TABLE orders RENAME note TO remark; INSERT INTO orders VALUES (1, 'kept')")
+    assert "note" in (yield)["cause"]
+    await harness.sql("ALTER TABLE orders RENAME remark TO note")
+    await harness.receiver.wait_for(1)
+
+
+@scenario(None, "capture_held")
+async def captured_query_with_a_tenant_changes(harness):
+    await capture_query(harness, "note", tenant="note")
+    await harness.restart()
+    await harness.sql("INSERT INTO orders VALUES (1, 'acme')")
+    await harness.receiver.wait_for(1)
+    await capture_query(harness, "note, 1 AS version", tenant="note")
+    await harness.apply((yield), "capture compare")
+    await harness.succeeds("capture", "compare", "order", "--all")  # the other database is held too
+    await harness.receiver.wait_for(2)
+
+
+@scenario(None, "capture_documents_unusable")
+async def row_makes_a_captured_query_fail(harness):
+    await capture_query(harness, "note::int AS amount")
+    await harness.restart()
+    await harness.sql("INSERT INTO orders VALUES (1, 'no number')")
+    finding = yield
+    await harness.sql("UPDATE orders SET note = '1'")
+    await harness.apply(finding, "capture compare")
+    await harness.receiver.wait_for(1)
+
+
 @scenario("pending", "capture_rows_unusable")
 async def tenant_of_a_captured_row_is_empty(harness):
     await harness.start()

@@ -37,6 +37,7 @@ from tests.support.markdown import inline_code, table
 from tests.support.queries import Connection
 from tests.support.receiver import Arrival, Receiver, status
 from tests.support.samples import NO_ENDPOINTS
+from tests.support.schema.queries import STUCK_CAPTURE
 from tests.support.telemetry.scrape import ReplicaClient
 
 pytestmark = pytest.mark.needs("promtool")
@@ -46,6 +47,7 @@ PER_RELAY_LABELS = "alertname, namespace, job"
 TROUBLE_ALERTS = {
     "RelayBacklogOld",
     "RelayBreakerOpen",
+    "RelayCaptureStuck",
     "RelayDeadLettersGrowing",
     "RelayDestinationFailing",
     "RelayDestinationPaused",
@@ -281,6 +283,7 @@ async def trouble(
     await add_mismatched_replicas(connection, "closed")
     await connection.execute("SELECT outbox.schedule('t', n, '2222-02-02', '{}') FROM unnest('{a,b}'::text[]) n")
     await connection.execute("UPDATE outbox.timer SET failed_at = now() WHERE name = 'a'")
+    await connection.execute(STUCK_CAPTURE)
     async with await type(connection).connect(database) as idle:
         await idle.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         await idle.execute("SELECT 1 FROM outbox.job")
@@ -293,6 +296,7 @@ async def trouble(
                 and s.value("relay_lanes_blocked", destination="refusing", reason="dead") == 1
                 and s.value("relay_vacuum_held_seconds") > 0
                 and s.value("relay_timers_lateness_seconds") > 0
+                and s.value("relay_captures_lag_seconds") > 0
                 and s.value("relay_backlog_age_seconds", destination="slow") > 0
                 and s.value("relay_slots_used", destination="slow") == 1
                 and s.value("relay_destination_failing", destination="broken") == 1
