@@ -35,8 +35,10 @@ async def warn_about_publications(
     connection: AsyncConnection, pending: Sequence[Migration], warn: Callable[[str], None]
 ) -> None:
     """Warns about FOR ALL TABLES publications, and about those to which pending migrations add tables or columns."""
+    if not (publications := await (await connection.execute(SQL["publications"])).fetchall()):
+        return
     created, extended = changed_tables(pending)
-    async for name, all_tables, whole_schema, tables in await connection.execute(SQL["publications"]):
+    for name, all_tables, whole_schema, tables in publications:
         changed = extended.intersection(tables) | (created if all_tables or whole_schema else set())
         if all_tables and (tables or changed):
             warn(publication_warning(name))
