@@ -1,7 +1,7 @@
 """Serves the dashboard, API and portal on a LATIN1 database, which cannot store most Unicode characters."""
 
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 
 import psycopg
@@ -19,12 +19,15 @@ from tests.support.web import dashboard, portal
 from tests.support.web.seed import seed
 
 
-@pytest.fixture(scope="session")
-async def world(postgres: Postgres) -> AsyncIterator[TextEnvironment]:
-    """The shared test environment. It is never reset, so later pages render the text that earlier requests stored."""
+# With session scope, the servers' timers would be due far in the future after a later test has advanced the clock, and
+# stopping the servers would wait for those timers.
+@pytest.fixture(scope="module")
+async def world(postgres: Postgres, _numbers: Iterator[int]) -> AsyncIterator[TextEnvironment]:
+    """A test file's environment. It is never reset, so later pages render the text that earlier requests stored."""
+    database_name = f"of_text_{next(_numbers)}"
     with psycopg.connect(postgres.dsn(), autocommit=True) as server:
-        server.execute("CREATE DATABASE of_text TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
-    dsn = postgres.dsn("of_text")
+        server.execute(f"CREATE DATABASE {database_name} TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
+    dsn = postgres.dsn(database_name)
     await migrate(dsn, endpoints=True)
     async with (
         await psycopg.AsyncConnection.connect(dsn, autocommit=True, client_encoding="utf8") as connection,
