@@ -33,9 +33,23 @@ def before():
     return BEFORE
 
 
+@pytest.fixture(scope="module")
+def templates():
+    """The schema versions for which a template database exists."""
+    return set()
+
+
 @pytest.fixture
-async def owner(new_database, before):
-    await migrate(new_database, load_migrations()[:before])
+async def new_database(postgres, templates, before, _numbers):
+    """A new database with the schema version `before`."""
+    if before not in templates:
+        await migrate(postgres.create_database(f"version_{before}"), load_migrations()[:before])
+        templates.add(before)
+    return postgres.create_database(f"new_{next(_numbers)}", template=f"version_{before}")
+
+
+@pytest.fixture
+async def owner(new_database):
     async with connected(new_database) as connection:
         yield connection
 
