@@ -54,7 +54,7 @@ def installed(built: Distributions, tmp_path_factory: pytest.TempPathFactory) ->
     subprocess.run([sys.executable, "-m", "venv", str(home / "environment")], check=True)
     installed = Installed(home / "environment", home / "folder")
     uv = f"{Path(sys.executable).parent}/uv"
-    install = [uv, "pip", "install", "--quiet", "--compile-bytecode", "--python", str(installed.environment)]
+    install = [uv, "pip", "install", "--quiet", "--python", str(installed.environment)]
     subprocess.run([*install, "--require-hashes", "-r", str(ROOT / "requirements/demo.txt")], check=True)
     subprocess.run([*install, "--no-deps", "--no-index", str(built.wheel)], check=True)
     yield installed
