@@ -9,7 +9,9 @@ from pathlib import Path
 from relay.__main__ import main
 from relay.cli.commands import ENTRIES
 from relay.config import load
+from relay.database.connection.adapters import adapters, number_parameters
 from relay.database.schema.migration import known_migrations
+from relay.database.statements import SQL
 from relay.engine.fleet import heartbeat
 from tests.support import forkserver_core
 from tests.support.template_cache import cache_templates
@@ -26,6 +28,7 @@ MODULES = (
     *(f"relay.cli.{each.import_path.partition(':')[0]}" for each in ENTRIES.values()),
     "relay.cli.main",
     "relay.cli.run_output",
+    "relay.cli.streams",
     "relay.operator.trials.ping",
     "relay.runtime.run",
     "relay.runtime.web",
@@ -42,8 +45,11 @@ _SAMPLE_CONFIGURATION = """{
 
 
 def _fill_caches() -> None:
-    """Reads the migrations and compiles the configuration's regular expressions, which every command would repeat."""
-    known_migrations()
+    """Does the work that every command would repeat, such as hashing migrations and compiling regular expressions."""
+    _ = [migration.checksum for migration in known_migrations()]
+    adapters()
+    for statement in SQL.values():
+        number_parameters(statement)
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "relay.yaml")
         file.write_text(_SAMPLE_CONFIGURATION)
