@@ -212,6 +212,13 @@ BEGIN
         RAISE EXCEPTION 'the source % must be a table of the application that % owns', unusable, quote_ident(caller)
             USING ERRCODE = 'insufficient_privilege';
     END IF;
+    SELECT min(g.source || '.' || quote_ident(a.attname)) INTO unusable
+      FROM outbox.query_triggers(name, definition) g
+      JOIN pg_attribute a ON a.attrelid = g.tbl AND a.attname = ANY (g.columns) AND a.attgenerated = 'v';
+    IF unusable IS NOT NULL THEN
+        RAISE EXCEPTION 'the link column % is a virtual generated column, which triggers cannot read', unusable
+            USING ERRCODE = 'feature_not_supported', HINT = 'Make the column STORED, or link another column.';
+    END IF;
 
     PERFORM outbox.open_query_readers(name, caller);
     INSERT INTO outbox.query_capture AS c (name, definition, login, recorded_until)

@@ -6,7 +6,8 @@
 --   snapshot   Does the same, and also sends every document to a destination or to all subscribers.
 --   record     Stores digests and sends nothing. A capture with a tenant runs this scan before any other.
 --
--- A scan visits the documents that have a digest, and then the keys that have none.
+-- A scan visits the documents that have a digest, and then the keys that have none. Recording visits only the second
+-- group, because replacing a digest without a job would lose an event.
 
 -- A running scan, or the last finished one.
 CREATE TABLE outbox.capture_scan (
@@ -177,7 +178,7 @@ BEGIN
     END IF;
     scan := turn.scan;
     BEGIN
-        IF NOT scan.progress ? 'listed' THEN
+        IF scan.kind <> 'record' AND NOT scan.progress ? 'listed' THEN
             SELECT array_agg(d.key), CASE WHEN count(*) = turn.room THEN jsonb_build_object('id', max(d.id))
                                           ELSE '{"listed": null}' END
               INTO keys, next_progress

@@ -6,6 +6,7 @@ import pytest
 from tests.support.schema.captured import Shop, fetch_value
 from tests.support.schema.tracker import Tracker, source
 
+VIRTUAL_COLUMNS = 180000
 TITLES = {"query": "SELECT id, title FROM issue", "sources": [source("issue", "id")]}
 PARTITIONED = """
 DROP TABLE issue;
@@ -206,6 +207,14 @@ def test_changed_query_locks_no_source_but_a_new_link_waits_for_writers(tracker:
         tracker.apply(**TITLES | {"query": "SELECT id FROM issue"})
         with pytest.raises(psycopg.errors.LockNotAvailable):
             tracker.apply(**TITLES | {"sources": [source("issue", "id", "repo_id")]})
+
+
+def test_virtual_generated_column_cannot_be_a_link(tracker: Tracker):
+    if tracker.admin.info.server_version < VIRTUAL_COLUMNS:
+        pytest.skip("needs PostgreSQL 18")
+    tracker.owner.execute("ALTER TABLE comment ADD parent int GENERATED ALWAYS AS (body::int) VIRTUAL")
+    with pytest.raises(psycopg.errors.FeatureNotSupported, match=r"app\.comment\.parent"):
+        tracker.apply(sources=[source("comment", "parent")])
 
 
 def test_names_stay_names(tracker: Tracker):

@@ -143,6 +143,16 @@ def test_first_scan_does_not_swallow_a_change_whose_note_is_waiting(tracker: Tra
     assert [each["title"] for each in tracker.payloads()] == ["new"]
 
 
+def test_first_scan_does_not_swallow_the_delete_of_a_document_that_was_sent(tracker: Tracker):
+    tracker.apply(tenant="repository")
+    tracker.writer.execute("INSERT INTO issue VALUES (4, 1)")
+    tracker.refresh()
+    tracker.writer.execute("DELETE FROM issue WHERE id = 4")
+    while tracker.scan() == "done":
+        pass
+    assert tracker.sent() == ["created 4", "deleted 4"]
+
+
 def test_snapshot_waits_for_the_first_scan_so_that_customers_get_nothing(tracker: Tracker):
     tracker.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('new', '{issues.*}')")
     tracker.apply(tenant="repository")
