@@ -20,6 +20,7 @@ NOT_RUN = {
     "database/sql/endpoints/index_job_endpoint_due": "Migrations are exempt.",
     "database/sql/endpoints/index_job_tenant": "Migrations are exempt.",
     "operator/captures/sql/capture_forget": "It names outbox.job only to check a privilege.",
+    "operator/captures/sql/query_capture_add": "It names outbox.job only to check its policies.",
     "operator/timeline/timeline_inserted_at": "It reads one row by id, and only while job_entity is missing.",
     "testing/sql": "The pytest plugin runs them in the database of an application's tests.",
 }

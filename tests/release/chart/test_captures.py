@@ -7,8 +7,9 @@ import pytest
 from tests.release.chart.pod import pod_specs
 from tests.support.chart.helm import Engine
 from tests.support.chart.matrix import DATABASE, Values, secret
+from tests.support.schema.queries import issue_capture
 
-CAPTURES = {"orders": {"table": "orders", "columns": ["id"]}}
+CAPTURES = {"orders": {"table": "orders", "columns": ["id"]}, "issues": issue_capture(ignored=["country"])}
 OWNER = secret("table-owner")
 LISTED = {"dsn": secret("control"), "query": "SELECT", "base_capture_dsn": OWNER}
 

@@ -20,6 +20,7 @@ async def _drop_tables(connection: Connection) -> AsyncIterator[None]:
     await connection.execute("""
         DROP TABLE IF EXISTS fresh, rebuilt, busy, later, keyless, empty, narrowed, stopped;
         DROP SCHEMA outbox_capture CASCADE;
+        TRUNCATE outbox.query_capture, outbox.capture_note, outbox.capture_document, outbox.capture_scan;
         DELETE FROM outbox.capture_record""")
 
 
@@ -67,3 +68,15 @@ async def test_a_stale_replica_neither_widens_nor_recreates_a_capture(
     for name in ("narrowed", "stopped"):
         await replica.event("capture_not_applied", capture=name)
     assert await column(connection, "SELECT topic || columns::text FROM outbox.captures()") == ["narrowed{id}"]
+
+
+async def test_a_query_is_captured_once_its_tables_exist(
+    installation: Installation, receiver: Receiver, connection: Connection
+) -> None:
+    captures = {"later": {"query": "SELECT id FROM later;", "key": "id", "sources": {"later": "id"}}}
+    installation.configure({"shop": {"url": receiver.url("/"), "topics": ["*"]}}, captures=captures)
+    replica = await installation.spawn(arguments=("run", "--migrate"))
+    await replica.event("capture_not_applied", capture="later")
+    await connection.execute(f"{TABLE.format('later')}; {INSERT.format('later')}")
+    await receiver.wait_for(1)
+    assert [json.loads(each.body) for each in receiver.arrivals] == [{"id": 1}]

@@ -10,9 +10,8 @@
 --         weaker lock could deadlock with a transaction that reads a table and then writes to it.
 DO $$
 DECLARE
-    lock_timeout CONSTANT text := current_setting('lock_timeout');
     deadlock_timeout CONSTANT interval := current_setting('deadlock_timeout');
-    deadline CONSTANT timestamptz := clock_timestamp() + lock_timeout::interval;
+    deadline CONSTANT timestamptz := clock_timestamp() + current_setting('lock_timeout')::interval;
     statements text[] := current_setting('outbox.lock_statements');
     statement text;
     wait interval;
@@ -42,6 +41,7 @@ BEGIN
             statements := statement || array_remove(statements, statement);
         END;
     END LOOP;
-    PERFORM set_config('lock_timeout', lock_timeout, true);
+    -- The rest of the transaction holds the tables too, and may wait for another deployment.
+    PERFORM set_config('lock_timeout', least(ceil(250 * extract(epoch FROM deadlock_timeout)), 250)::text, true);
 END
 $$
