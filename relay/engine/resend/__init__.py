@@ -6,6 +6,7 @@ flight at that moment is requeued when a resent job is settled. An *exact* resen
 | File   | Purpose                                                    |
 |--------|------------------------------------------------------------|
 | store  | Plans, starts and stops a resend                           |
+| totals | Counts the jobs of a resend, for its preview               |
 | choice | Messages about later and skipped jobs                      |
 | follow | Requeues later jobs in the transaction that settles a job  |
 """

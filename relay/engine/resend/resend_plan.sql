@@ -23,12 +23,7 @@ WITH selected AS MATERIALIZED (
             LIMIT 1) j
 ),
 lane AS MATERIALIZED (
-    SELECT s.destination, s.entity_key, min(s.position) AS first_position, 9223372036854775807 AS last_position,
-           NULL::bigint AS cap, false AS only_subscribed,
-           coalesce((SELECT p.deleted_id
-                       FROM outbox.pruned_lane p
-                      WHERE p.entity_hash = hashtextextended(s.entity_key, 0) AND p.destination = s.destination), 0)
-           AS deleted_position
+    SELECT s.destination, s.entity_key, min(s.position) AS first_position, \ir whole_lane.sql
       FROM selected s
      WHERE s.entity_key IS NOT NULL AND s.is_subscribed AND NOT %(exact)s::boolean
      GROUP BY s.destination, s.entity_key
@@ -42,10 +37,7 @@ candidate AS (
            false,
            CASE WHEN s.is_subscribed THEN NOT k.can_be_sent
                 ELSE k.position = max(k.position) OVER (PARTITION BY l.destination, l.entity_key) END
-           OR k.position < l.deleted_position
-           OR (k.redrive AND coalesce((SELECT d.delivered_at FROM outbox.delivery d WHERE d.job_id = k.id
-                                        ORDER BY d.delivered_at LIMIT 1),
-                                      k.created_at) <= outbox.pruned_until(l.destination))
+           OR \ir lacks_later_job.sql
       FROM lane l
      CROSS JOIN LATERAL (\ir finished_in_lane.sql) k
      CROSS JOIN LATERAL (SELECT \ir is_subscribed.sql OFFSET 0) AS s (is_subscribed)

@@ -17,6 +17,7 @@ from relay.endpoints.scope import TenantScope, is_endpoint_name, no_such_endpoin
 from relay.engine.resend import choice
 from relay.engine.resend import store as resends
 from relay.engine.resend.store import EntityPlan
+from relay.engine.resend.totals import EntityTotals
 from relay.errors import InvalidFieldError
 from relay.model.delivery import MAX_ID
 from relay.operator.endpoints import quota, resending
@@ -130,9 +131,8 @@ class _Scan:
             failed=sum(batch.failed for batch in batches),
         )
 
-    def is_exceeded_by(self, plan: EntityPlan) -> bool:
-        is_later = plan.last_created_at is not None and plan.last_created_at > self.until
-        return is_later or not set(plan.topics) <= set(self.topics)
+    def is_exceeded_by(self, totals: EntityTotals) -> bool:
+        return totals.last_created_at > self.until or not totals.topics <= set(self.topics)
 
 
 async def resend_delivered(
@@ -192,23 +192,22 @@ async def preview(scope: TenantScope, name: str, selection: DeliveredRange, curs
     Raises NotFoundError or InvalidFieldError.
     """
     scan = await _prepare(scope, name, selection, cursor)
-    parameters, batches, counted = dict(scan.parameters), list[Row](), set[str]()
-    jobs, skipped, is_exceeded = 0, 0, False
+    parameters, batches, totals = dict(scan.parameters), list[Row](), EntityTotals(scope.database, name)
+    independent = 0
     for _ in range(MAX_BATCHES):
         [batch] = await scope.database.fetch("endpoint_delivered_scan", parameters)
         batches.append(batch)
-        ids = [job_id for job_id, key in zip(batch.ids, batch.entity_keys, strict=True) if key not in counted]
-        for plan in await resends.plan(scope.database, ids, exact=selection.force):
-            jobs, skipped = jobs + plan.jobs, skipped + plan.skipped
-            is_exceeded |= scan.is_exceeded_by(plan)
-            if plan.jobs and plan.entity_key is not None and not selection.force:
-                counted.add(plan.entity_key)
+        found = zip(batch.entity_keys, batch.ids, batch.positions, strict=True)
+        ordered = [] if selection.force else [job for job in found if job[0] is not None]
+        independent += len(batch.ids) - len(ordered)
+        await totals.add(ordered)
         if batch.last_scanned is None:
             break
         parameters |= {"after": batch.last_scanned, "late_ids": []}
     selected, is_complete = sum(len(batch.ids) for batch in batches), batches[-1].last_scanned is None
-    needs_choice = cursor is None and selection.is_undecided and (is_exceeded or not is_complete)
-    return Preview(scan.summarize(batches), selected, jobs, skipped, needs_choice, is_complete)
+    needs_choice = cursor is None and selection.is_undecided and (scan.is_exceeded_by(totals) or not is_complete)
+    jobs = independent + totals.jobs
+    return Preview(scan.summarize(batches), selected, jobs, totals.skipped, needs_choice, is_complete)
 
 
 async def load_state(scope: TenantScope, name: str) -> Row:

@@ -11,15 +11,16 @@ from relay.database.statements import Parameters
 from relay.database.wake import notify_replicas
 from relay.engine.resend import choice
 from relay.engine.resend import store as resends
+from relay.engine.resend.totals import EntityTotals
 from relay.errors import RelayError
 from relay.model.notification import NotifyCommand
 from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
-from relay.operator.replay.later_jobs import EntityTotals
 from relay.operator.replay.obstacles import find_obstacles, running_message
 from relay.replay.backfills import list_backfills
 from relay.replay.scan import scan_delivered
+from relay.rules.matching.topics import matching_patterns
 from relay.text.counts import pluralize
 from relay.text.times import EARLIEST, TimeRange, format_time
 
@@ -170,12 +171,13 @@ class Replays:
             # Estimate the total for the progress display, assuming that jobs were delivered at an even rate.
             jobs = await estimate_job_count(self._database) if progress is not no_progress and first < last else None
             total = jobs and round(jobs * ((last - first) / (now - kept_since)))
-            totals = None if force else EntityTotals(self._database)
+            totals = None if force else EntityTotals(self._database, name)
             await self._count(
                 plan, selection, first, last, lambda n: progress("jobs examined", n, total), totals=totals
             )
             if totals and plan.later_jobs:
-                plan.needs_choice = totals.exceed(selection.topic, until) or plan.jobs > (selection.limit or plan.jobs)
+                is_over_limit = plan.jobs > (selection.limit or plan.jobs)
+                plan.needs_choice = is_over_limit or _exceeds(totals, selection.topic, until)
             if not plan.first_at or (since is not None and since < kept_since):
                 plan.remarks.append(f"no jobs delivered before {format_time(kept_since)} are retained")
         if plan.past_expiry:
@@ -191,6 +193,14 @@ class Replays:
         plan.paused, plan.running_replay = obstacles.paused, obstacles.running_replay
         plan.remarks += obstacles.remarks
         return plan
+
+    async def is_range_small(self, selection: Selection) -> bool:
+        """Whether one call of `count_partial` would certainly finish. Checking that is much cheaper than the call."""
+        [[(now,)]] = await self._database.transact(("now", {}))
+        since, until = selection.bounds(now)
+        cap = _BATCH_SIZE * MAX_COUNT_BATCHES
+        parameters = {"since": since or EARLIEST, "until": until or now, "cap": cap}
+        return await self._database.fetch("replay_range_size", parameters) != [(cap,)]
 
     async def count_partial(self, selection: Selection, before: PartialCount | None) -> tuple[PartialCount, bool]:
         """Counts the matching jobs incrementally, scanning up to MAX_COUNT_BATCHES batches from where `before` stopped.
@@ -343,6 +353,13 @@ class Replays:
             finishing += (await resends.plan_stop(self._database, [row.id for row in rows], dry_run=True)).finishing
             page["after"] = rows[-1].entity_key
         return finishing
+
+
+def _exceeds(totals: EntityTotals, topic: str | None, until: datetime | None) -> bool:
+    """Whether a job that would be sent does not match the topic pattern, or was delivered after `until`."""
+    if until and totals.last_finished_at > until:
+        return True
+    return topic not in {None, "*"} and any(topic not in matching_patterns(each) for each in totals.topics)
 
 
 def _to_replay(row: Row) -> Replay:

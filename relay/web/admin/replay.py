@@ -178,6 +178,9 @@ class ReplayPages(Pages):
         query, replays = request.query_params, self._service.replays()
         reject_unknown(query, (*_PARAMETERS, "after"))
         (selection, rate), previous = _parse_form(query), _parse_partial_count(query)
+        # With an entity or a limit, `count_partial` usually reads too few jobs for the check to pay off.
+        if not (previous or selection.entity_key or selection.limit) and await replays.is_range_small(selection):
+            return self._render_plan(session, await replays.plan(selection), query)
         # Fix the time range now, so that neither the rest of the count nor the replay includes jobs delivered from now
         # on.
         pinned = await pin_range(self._service.database, selection)

@@ -22,6 +22,7 @@ CAPS = {
     "endpoints.poller": {"_POLLED_JOBS": _PART_CAP},
     "endpoints.summary": {"_JOB_COUNT_CAP": _PART_CAP},
     "engine.leases.sweep": {"_LANE_BATCH_SIZE": _PART_CAP},
+    "engine.resend.totals": {"_COUNT_BATCH_SIZE": _PART_CAP},
     "engine.retries.scheduler": {"MAX_DUE_RETRIES": _PART_CAP, "_PAGE_SIZE": _PART_CAP},
     "engine.vacuum.watermarks": {"MAX_UNFINISHED": _RANGE_CAP},
     "engine.vacuum.full_scan": {"MAX_PER_DESTINATION": _PART_CAP},

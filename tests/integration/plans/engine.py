@@ -26,6 +26,7 @@ from relay.model.delivery import Job, Settlement
 from relay.model.discard import Discard
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
+from relay.text.times import EARLIEST, LATEST
 from tests.support.engine.jobs import FAILURE, LEASE_S, dead, done, ranges, retry, webhook
 from tests.support.engine.plan import Planner
 
@@ -279,10 +280,12 @@ CASES = {
     "prune_jobs": given("prune_jobs", {"age_s": 86_400.0, "limit": 10, "after": None, "ahead_s": 0.0}),
     "replay_scan": given("replay_scan", {**SCAN, "ids": None}),
     "replay_scan, added": given("replay_scan", {**SCAN, "ids": None, "replay_id": 1}),
+    "replay_range_size": given("replay_range_size", {"since": EARLIEST, "until": LATEST, "cap": 64}),
     "oldest_done": given("oldest_done", {}),
     "replay_next": given("replay_next", {"after": 0, "cap": 64}),
     "replay_due": given("replay_due", {"id": 1, "batch_size": 64, "start_entity_key": "", "start_position": 0}),
     "resend_plan": Case("resend_plan", resend, WRITES),
+    "resend_totals": given("resend_totals", {"destination": "dead", "entity_keys": ["e1"], "positions": [0]}),
     "resend_start": Case("resend_start", resend, WRITES),
     "resend_follow": Case("resend_follow", resend, WRITES),
     "resend_stop": Case("resend_stop", resend, WRITES),
