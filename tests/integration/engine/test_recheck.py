@@ -130,7 +130,8 @@ class Replica:
 async def replica(pooled, receiver, monkeypatch):
     for name, value in {"VALID_S": 0.0, "_MIN_VALID_S": 0.0, "_MIN_INTERVAL_S": 0.0, "_PATIENCE_S": 60.0}.items():
         monkeypatch.setattr(recheck, name, value)
-    # Prefetch the maximum, and keep it however slow the machine is.
+    # Prefetch four jobs per slot, and keep them however slow the machine is.
+    monkeypatch.setattr(queue, "_MAX_PREFETCH_PER_SLOT", 4)
     monkeypatch.setattr(queue.DestinationQueue, "_rate_per_s", lambda *_: 1e6)
     monkeypatch.setattr(queue, "_STALE_S", math.inf)
     running = list[asyncio.Task]()

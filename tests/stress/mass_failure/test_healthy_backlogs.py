@@ -18,8 +18,8 @@ from tests.support.queries import Connection, rows, value
 from tests.support.sink import RESPONSE, Sink, header, listening, raise_open_file_limit
 from tests.support.waiting import eventually
 
-# A claim takes one job per slot, and prefetches at most four more per slot.
-JOBS_A_SLOT = 5
+# A claim takes one job per slot, and prefetches at most six more per slot.
+JOBS_A_SLOT = 7
 _LATENCY_S = 0.01
 _PATIENCE_S = 300
 _INSERT = """

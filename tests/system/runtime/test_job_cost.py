@@ -45,8 +45,10 @@ import asyncio, cProfile, itertools, json, math, signal
 from relay.engine.deliver import recheck
 from relay.engine.dispatch import queue
 from relay.engine.flow import fair_slots
-assert queue.DestinationQueue._rate_per_s and queue._STALE_S and recheck.VALID_S and fair_slots.SLOW_S
+assert queue.DestinationQueue._rate_per_s and queue._FAST_PREFETCH_S
+assert queue._STALE_S and recheck.VALID_S and fair_slots.SLOW_S
 queue.DestinationQueue._rate_per_s = lambda *_: {_PREFETCH} / queue._PREFETCH_S
+queue._FAST_PREFETCH_S = queue._PREFETCH_S
 queue._STALE_S = recheck.VALID_S = fair_slots.SLOW_S = math.inf
 profile, waves = cProfile.Profile(), itertools.count()
 def report():
