@@ -24,11 +24,11 @@ class RemovedDatabase:
     def __init__(self, section: DatabaseSection, last_identity: str | None) -> None:
         self._section = section
         self.identity = last_identity
-        #: Whether the database has unfinished jobs or timers; None if unknown.
+        #: Whether the database has unfinished jobs, timers or changes of query captures; None if unknown.
         self.unfinished: bool | None = None
 
     async def check_unfinished(self, process: Process, semaphore: asyncio.Semaphore) -> None:
-        """Sets `unfinished` by querying the database for jobs and timers. Times out after `_QUERY_TIMEOUT_S`."""
+        """Sets `unfinished` by querying the database. Times out after `_QUERY_TIMEOUT_S`."""
         async with semaphore:
             await race(self._query(process), asyncio.sleep(_QUERY_TIMEOUT_S))
 
@@ -40,7 +40,9 @@ class RemovedDatabase:
         if self.unfinished is False or served_as is not None:
             event(logging.INFO, "database_left", unfinished=False, served_as=served_as)
             return False
-        problem = "it has unfinished jobs or timers" if self.unfinished else "its jobs could not be counted"
+        problem = (
+            "it has unfinished jobs, timers or captured changes" if self.unfinished else "its jobs could not be counted"
+        )
         advice = (
             f"{problem}, and no replica will deliver them; to resume delivery, list the database again under this name"
         )
@@ -52,6 +54,7 @@ class RemovedDatabase:
         with contextlib.suppress(RelayError, *DATABASE_ERRORS):
             async with create_pool(self._section, name, on_warning=on_warning, stay_connected=False) as database:
                 self.identity = await read_identity(database)
-                # The timers are read first, so one that fires meanwhile is found as a job.
+                # Jobs are read last, so a timer that fires or a change that is handled meanwhile is found as a job.
                 has_timers = bool(await Timers(database, TimerSelection()).first(1))
-                self.unfinished = has_timers or (await Destinations(database).status()).has_unfinished
+                [(has_changes,)] = await database.fetch("captures_unfinished", {})
+                self.unfinished = has_timers or has_changes or (await Destinations(database).status()).has_unfinished
