@@ -31,7 +31,8 @@ def compare(declared: DeclaredQuery, facts: CaptureFacts) -> tuple[Step, QueryRe
     # A migration can invalidate an unchanged query, for example by redefining a view.
     if step.definition != before.definition or declared.topic in facts.mistakes:
         return replace(step, action="change"), record
-    return replace(step, action="keep" if before.state == "active" else "restore"), record
+    is_complete = before.state == "active" and declared.topic not in facts.incomplete
+    return replace(step, action="keep" if is_complete else "restore"), record
 
 
 def _find_locks(declared: DeclaredQuery, before: QueryRecord | None) -> dict[TableName, bool]:

@@ -66,7 +66,8 @@ class TableFacts:
 class CaptureFacts:
     """The records of all table captures and query captures, and the tables that the plan may touch.
 
-    `shapes` and `mistakes` have the results for the declared queries that were validated, by topic.
+    `shapes` and `mistakes` have the results for the declared queries that were validated, by topic. `incomplete`
+    lists those that lack a trigger, which the state does not show for the TRUNCATE trigger of a new partition.
     """
 
     records: Sequence[CaptureRecord]
@@ -74,6 +75,7 @@ class CaptureFacts:
     queries: Sequence[QueryRecord] = ()
     shapes: Mapping[str, QueryShape] = field(default_factory=dict)
     mistakes: Mapping[str, Obstacle] = field(default_factory=dict)
+    incomplete: Collection[str] = ()
 
     @property
     def all_records(self) -> list[Record]:

@@ -23,7 +23,7 @@ from relay.errors import RelayError
 from relay.model.captures import DeclaredQuery, QueryRecord, QueryShape
 from relay.multidb.directory import read_identity
 from relay.operator.captures import tables
-from relay.operator.captures.execution import StepExecutor
+from relay.operator.captures.execution import StepExecutor, query_parameters
 from relay.operator.captures.query_parsing import parse_query
 from relay.text.counts import join_names
 from relay.text.escaping import printable_sql
@@ -46,6 +46,7 @@ class CaptureApplier:
         self._database, self._section, self._request, self._warn = database, section, request, warn
         self._shapes: dict[str, QueryShape] = {}
         self._mistakes: dict[str, Obstacle] = {}
+        self._incomplete: set[str] = set()
         self._warnings: dict[str, list[Advice]] = {}
 
     async def apply(self, facts: CaptureFacts) -> list[Step]:
@@ -87,7 +88,9 @@ class CaptureApplier:
         return make_plan()
 
     def _plan_validated(self, facts: CaptureFacts) -> list[Step]:
-        return plan(self._request, replace(facts, shapes=self._shapes, mistakes=self._mistakes))
+        return plan(
+            self._request, replace(facts, shapes=self._shapes, mistakes=self._mistakes, incomplete=self._incomplete)
+        )
 
     def _should_validate(self, step: Step, facts: CaptureFacts) -> bool:
         """A sync also validates an unchanged query if it can, because the application's schema may have changed."""
@@ -108,6 +111,8 @@ class CaptureApplier:
                     if obstacle is None and isinstance(step.declared, DeclaredQuery):
                         obstacle = await self._validate(owner, step.declared, facts)
                     self._note_mistake(step, obstacle)
+                    if step.action == "keep" and await owner.fetch("query_trigger_changes", query_parameters(step)):
+                        self._incomplete.add(step.topic)
         except (RelayError, *DATABASE_ERRORS) as error:
             raise_if_cancelled()
             for step in steps:

@@ -12,7 +12,7 @@ from relay.captures.declared import read_facts
 from relay.captures.query_definition import to_json
 from relay.captures.steps import CaptureFacts, CaptureRequest, Step
 from relay.database.connection.pool import Database, Transaction
-from relay.database.statements import as_jsonb
+from relay.database.statements import Parameters, as_jsonb
 from relay.model.captures import DeclaredCapture, QueryDefinition, QueryRecord
 from relay.text.messages import Advice
 from relay.text.table_names import TableName
@@ -46,8 +46,7 @@ class StepExecutor:
         return step
 
     async def _run_query_step(self, step: Step) -> Step:
-        capture = {"name": step.topic, "definition": step.definition and as_jsonb(to_json(step.definition))}
-        done = set[str]()
+        capture, done = query_parameters(step), set[str]()
         while True:
             self.locked = []
             async with self._owner.transaction(wait_for_locks=self._wait_for_locks) as transaction:
@@ -86,6 +85,11 @@ class StepExecutor:
         names = {"schemas": [each.schema for each in locks], "names": [each.name for each in locks]}
         await transaction.fetch("capture_lock_target", {**names, "exclusive": list(locks.values())})
         await transaction.fetch("capture_lock", {})
+
+
+def query_parameters(step: Step) -> Parameters:
+    """Returns the parameters with which statements name a query capture and its new definition."""
+    return {"name": step.topic, "definition": step.definition and as_jsonb(to_json(step.definition))}
 
 
 def _continues(step: Step, current: Step | None) -> bool:

@@ -231,3 +231,13 @@ async def test_changed_links_and_a_renamed_source_leave_only_the_new_triggers(de
     shop.writer.execute("INSERT INTO tag VALUES (1); INSERT INTO comment (issue_id) VALUES (7)")
     notes = shop.admin.execute("SELECT source, column_name FROM outbox.capture_note").fetchall()
     assert (stored(shop)[0], notes) == ("active", [("app.comment", "issue_id")])
+
+
+async def test_a_sync_gives_a_new_partition_its_truncate_trigger(deployment: Deployment, shop: Shop):
+    shop.owner.execute(PARTITIONED)
+    captures = issues(query="TABLE orders", sources={"app.orders": "id"})
+    await apply(deployment, captures)
+    shop.owner.execute("CREATE TABLE later PARTITION OF orders DEFAULT")
+    assert [await apply(deployment, captures, adds_only=False) for _ in range(2)] == ["restore", "keep"]
+    shop.owner.execute("TRUNCATE later")
+    assert shop.admin.execute("SELECT source FROM outbox.capture_note").fetchall() == [(None,)]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from relay.config import warnings
 from relay.config.multidb.list_validation import ListedRow
 from relay.config.multidb.section import listed_sections
 from relay.errors import ConfigError
@@ -97,3 +98,17 @@ def test_a_listed_database_gets_the_owners_login_with_its_own_address(loaded):
         settings.database, settings.databases.listed, [ListedRow("a", {"dbname": "a"})]
     ).values()
     assert section.current_capture_dsn() == "user=shop dbname=a"
+
+
+def test_a_query_is_taken_literally_apart_from_its_final_semicolon(loaded):
+    settings = loaded("""
+        captures:
+          notes:
+            query: |
+              SELECT id, '${HOME} {database};' AS text, body #>> '{a}' FROM note; -- the end
+            key: id
+            sources: {note: id}
+    """)
+    [declared] = settings.declared_captures()
+    assert declared.query == "SELECT id, '${HOME} {database};' AS text, body #>> '{a}' FROM note"
+    assert [each for each in warnings(settings) if "captures" in each] == []
