@@ -10,6 +10,7 @@ import socket
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any, ClassVar, cast
 
+import anyio.lowlevel
 import uvicorn
 from starlette.applications import Starlette
 from starlette.routing import BaseRoute
@@ -55,6 +56,8 @@ async def serve_portal(
 
 @contextlib.asynccontextmanager
 async def _serve(application: ASGIApp, listener: socket.socket, protocol: type[asyncio.Protocol]) -> AsyncIterator[int]:
+    # Starlette's first streamed response would otherwise import anyio's backend, which pauses deliveries.
+    await anyio.lowlevel.checkpoint()
     config = uvicorn.Config(
         application,
         lifespan="off",
