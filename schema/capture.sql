@@ -739,7 +739,9 @@ BEGIN
                  WHERE t.tgrelid = m.tgrelid AND p.proname = 'never' AND p.pronamespace = to_regnamespace('outbox_capture')
                    AND t.tgname IN ('outbox_capture_insert', 'outbox_capture_update', 'outbox_capture_delete')
                  UNION ALL
-                SELECT t.oid, t.tgparentid, t.tgenabled FROM family f JOIN pg_trigger t ON t.tgparentid = f.oid)
+                -- No index covers tgparentid, so look for inherited triggers only if the table has partitions.
+                SELECT t.oid, t.tgparentid, t.tgenabled FROM family f JOIN pg_trigger t ON t.tgparentid = f.oid
+                 WHERE (SELECT c.relkind = 'p' FROM pg_class c WHERE c.oid = m.tgrelid))
             SELECT count(*) FILTER (WHERE f.tgparentid = 0) = 3 AND bool_and(f.tgenabled IN ('O', 'A')) FROM family f),
            ARRAY(SELECT DISTINCT u.name
                    FROM unnest(d.key || d.tenant || d.columns || d.changed || d.as_text) AS u (name)

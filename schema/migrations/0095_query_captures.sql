@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      302334a9f653
+-- functions:      c6e14871bd56
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,

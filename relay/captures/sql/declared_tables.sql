@@ -6,6 +6,9 @@
 --
 -- locks   none: reads the catalog only, and needs no privilege on the tables or their schemas.
 -- order   none.
+WITH captured AS MATERIALIZED (
+    SELECT o.tbl, outbox.capture_successor(o.tbl) AS successor FROM outbox.captures() o
+)
 SELECT w.schema_name, w.table_name, c.oid AS id, pg_get_userbyid(c.relowner)::text AS owner,
        pg_has_role(c.relowner, 'USAGE') IS TRUE AS is_owned,
        ARRAY(SELECT a.attname::text FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped)
@@ -24,7 +27,7 @@ SELECT w.schema_name, w.table_name, c.oid AS id, pg_get_userbyid(c.relowner)::te
        (outbox.capture_definition(c.oid) -> 'source' <> jsonb_build_array(w.schema_name, w.table_name)) IS TRUE
            AS is_renamed,
        CASE WHEN c.oid IS NOT NULL AND outbox.capture_definition(c.oid) IS NULL THEN
-           (SELECT min(o.tbl::text) FROM outbox.captures() o WHERE outbox.capture_successor(o.tbl) = c.oid)
+           (SELECT min(o.tbl::text) FROM captured o WHERE o.successor = c.oid)
        END AS replaces,
        CASE WHEN c.oid IS NULL THEN
            (SELECT min(o.oid::regclass::text)

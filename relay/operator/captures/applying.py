@@ -80,17 +80,15 @@ class CaptureApplier:
 
     async def _plan(self, facts: CaptureFacts) -> list[Step]:
         def make_plan() -> list[Step]:
-            steps = self._plan_validated(facts)
+            steps = self._plan_validated(self._request, facts)
             return steps if self._section.capture_dsn else [self._require_owner(step, facts) for step in steps]
 
         self._mistakes.clear()
         await self._validate_queries([step for step in make_plan() if self._should_validate(step, facts)], facts)
         return make_plan()
 
-    def _plan_validated(self, facts: CaptureFacts) -> list[Step]:
-        return plan(
-            self._request, replace(facts, shapes=self._shapes, mistakes=self._mistakes, incomplete=self._incomplete)
-        )
+    def _plan_validated(self, request: CaptureRequest, facts: CaptureFacts) -> list[Step]:
+        return plan(request, replace(facts, shapes=self._shapes, mistakes=self._mistakes, incomplete=self._incomplete))
 
     def _should_validate(self, step: Step, facts: CaptureFacts) -> bool:
         """A sync also validates an unchanged query if it can, because the application's schema may have changed."""
@@ -189,7 +187,9 @@ class CaptureApplier:
         return results
 
     async def _try(self, owner: Database, step: Step) -> Step:
-        executor = StepExecutor(owner, self._request, self._plan_validated)
+        # The executor plans again while it blocks the application's writes, so leave out the unrelated captures.
+        related = [each for each in self._request.declared if each.topic == step.topic or each.table == step.table]
+        executor = StepExecutor(owner, replace(self._request, declared=related), self._plan_validated)
         try:
             with translate_user_errors():
                 return await executor.run(step)

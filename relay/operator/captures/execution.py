@@ -21,7 +21,9 @@ from relay.text.table_names import TableName
 class StepExecutor:
     """Runs the steps that `plan` returns for the facts of `request`."""
 
-    def __init__(self, owner: Database, request: CaptureRequest, plan: Callable[[CaptureFacts], list[Step]]) -> None:
+    def __init__(
+        self, owner: Database, request: CaptureRequest, plan: Callable[[CaptureRequest, CaptureFacts], list[Step]]
+    ) -> None:
         self._owner, self._request, self._plan = owner, request, plan
         # A replica keeps retrying, so its attempts are short. `relay sync` waits long enough to cancel autovacuum.
         self._wait_for_locks = not request.adds_only
@@ -77,7 +79,9 @@ class StepExecutor:
 
     def _find_current(self, step: Step, facts: CaptureFacts) -> Step | None:
         """Returns what remains to be done for the step's capture, if anything."""
-        current = next((it for it in self._plan(facts) if (it.topic, it.table) == (step.topic, step.table)), None)
+        current = next(
+            (it for it in self._plan(self._request, facts) if (it.topic, it.table) == (step.topic, step.table)), None
+        )
         return None if current and current.action == "keep" else current
 
     async def _lock(self, transaction: Transaction, locks: Mapping[TableName, bool]) -> None:

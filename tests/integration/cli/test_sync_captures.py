@@ -10,7 +10,8 @@ from relay.captures.declared import read_facts
 from relay.captures.steps import CaptureRequest
 from relay.config import load
 from relay.database.connection.pool import Database
-from relay.operator.captures import applying
+from relay.database.statements import SQL
+from relay.operator.captures import applying, execution
 from relay.operator.findings.diagnosis import precheck_statement
 from relay.operator.findings.facts import ExpectedConfig
 from tests.integration.cli.deployment import SEARCH, Deployment, deployment
@@ -39,6 +40,38 @@ async def test_first_sync_creates_the_capture_with_every_option(deployment: Depl
     assert [(each.destination, each.tenant, each.payload) for each in shop.events()] == [
         ("search", "acme", {"id": 1, "total": "5"})
     ]
+
+
+async def test_a_step_examines_only_its_own_table_while_it_holds_the_lock(
+    deployment: Deployment, shop: Shop, monkeypatch
+):
+    examined = []
+
+    async def record(transaction, request):
+        facts = await read_facts(transaction, request)
+        examined.append([table.name for table in facts.tables])
+        return facts
+
+    monkeypatch.setattr(execution, "read_facts", record)
+    shop.owner.execute("CREATE TABLE carts (id int PRIMARY KEY)")
+    deployment.declare({**orders(), "carts": {"table": "app.carts", "columns": "all"}})
+    settings = load(deployment.file, deployment.variables)
+    request = CaptureRequest(settings.declared_captures())
+    async with Database(settings.database.current_dsn, name="test") as database:
+        applier = applying.CaptureApplier(database, settings.database, request, print)
+        await applier.apply(await read_facts(database, request))
+    assert sorted(examined) == [["carts"], ["orders"]]
+
+
+def test_planning_lists_the_captures_once_for_all_new_tables(shop: Shop):
+    shop.owner.execute("CREATE TABLE carts (id int PRIMARY KEY)")
+    with shop.admin.transaction():
+        shop.admin.execute("SET LOCAL track_functions = pl")
+        shop.admin.execute("SELECT outbox.capture('orders'); CREATE TABLE items (id int PRIMARY KEY)")
+        calls = "SELECT pg_stat_get_xact_function_calls('outbox.captures'::regproc)"
+        before = fetch_value(shop.admin, calls)
+        shop.admin.execute(SQL["declared_tables"], {"schemas": ["app", "app"], "names": ["carts", "items"]})
+        assert fetch_value(shop.admin, calls) == before + 1
 
 
 async def test_exported_captures_are_adopted_without_a_lock_or_the_owner(deployment: Deployment, shop: Shop):
