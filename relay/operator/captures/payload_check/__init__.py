@@ -15,16 +15,16 @@ from collections.abc import Sequence
 from relay.model.destination import Destination
 from relay.operator.captures.payload_check import conditions, fields, stale_rows
 from relay.operator.captures.payload_check.payloads import CapturedTable
-from relay.operator.captures.payload_check.subscriptions import find_subscriptions
+from relay.operator.captures.payload_check.subscriptions import PayloadIndex
 from relay.operator.check_result import CheckResult
 from relay.text.escaping import printable
 
 
 def check_payloads(destinations: Sequence[Destination], tables: Sequence[CapturedTable]) -> list[CheckResult]:
     """Returns a result, with its correction, for each setting that does not fit a captured table."""
-    results = []
+    results, index = [], PayloadIndex(tables)
     for destination in destinations:
-        subscriptions = find_subscriptions(destination, tables)
+        subscriptions = index.find_subscriptions(destination)
         problems = [
             *conditions.check_filter(destination, subscriptions),
             *conditions.check_when(destination, subscriptions),

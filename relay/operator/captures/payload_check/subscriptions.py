@@ -1,14 +1,16 @@
 """Determines which of a captured table's events a destination receives, and which requests they can cause."""
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 
 from relay.captures.explanation import snapshot_command
 from relay.model.destination import Destination, RequestTemplate
 from relay.model.filter import JsonPath, Junction, Predicate
 from relay.operator.captures.payload_check.evaluation import can_match
 from relay.operator.captures.payload_check.payloads import CapturedTable, Payload, derive_payloads
-from relay.rules.matching.topics import matches
+from relay.rules.matching.topics import matching_patterns
 from relay.rules.requests.method_and_path import DEFAULT_TEMPLATE, find_template
 
 
@@ -83,13 +85,21 @@ class Subscription:
                     yield Request(name, template, payload, condition)
 
 
-def find_subscriptions(destination: Destination, tables: Sequence[CapturedTable]) -> list[Subscription]:
-    """Returns a subscription for each table that has a topic to which the destination subscribes."""
-    return [
-        Subscription(destination, table, payloads)
-        for table in tables
-        if (payloads := [each for each in derive_payloads(table) if matches(destination.topics, each.topic)])
-    ]
+class PayloadIndex:
+    """The payloads of the captured tables, indexed by topic pattern, so that no destination examines every table."""
+
+    def __init__(self, tables: Sequence[CapturedTable]) -> None:
+        self._payloads = [payload for table in tables for payload in derive_payloads(table)]
+        self._by_pattern = defaultdict[str, list[int]](list)
+        for index, payload in enumerate(self._payloads):
+            for pattern in matching_patterns(payload.topic):
+                self._by_pattern[pattern].append(index)
+
+    def find_subscriptions(self, destination: Destination) -> list[Subscription]:
+        """Returns a subscription for each table that has a topic to which the destination subscribes."""
+        indexes = sorted({index for pattern in destination.topics for index in self._by_pattern.get(pattern, ())})
+        by_table = groupby((self._payloads[index] for index in indexes), lambda payload: payload.table)
+        return [Subscription(destination, table, list(payloads)) for table, payloads in by_table]
 
 
 def has_other_topics(destination: Destination, subscriptions: Sequence[Subscription]) -> bool:
