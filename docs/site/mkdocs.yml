@@ -138,6 +138,7 @@ nav:
           - docs/produce/mirroring.md
           - docs/operate/captures.md
           - docs/reference/captures.md
+          - docs/reference/query-captures.md
       - Customer webhooks:
           - docs/produce/customer-webhooks.md
           - docs/produce/endpoints.md

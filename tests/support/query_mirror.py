@@ -24,7 +24,7 @@ _WRITERS, _TRANSACTIONS_PER_BURST, _ISSUES = 6, 6, 25
 # A killed replica's jobs wait until their leases expire, so the lease is close to the minimum allowed.
 _REPLICA = {"lease_s": 7.5, "drain_s": 7.5, "termination_grace_s": 20}
 _DEFAULTS = {"deadline_s": 2, "connect_timeout_s": 1}
-_ROWS = """
+ISSUE_ROWS = """
 INSERT INTO repository SELECT n, 'r' || n FROM generate_series(1, 4) n;
 INSERT INTO label SELECT n, 'l' || n FROM generate_series(1, 4) n;
 INSERT INTO issue SELECT n, 1 + n % 4, 'new' FROM generate_series(1, 25) n
@@ -96,7 +96,7 @@ class QueryMirror:
     async def run(self, disruptions: list[str]) -> list[str]:
         """Runs a burst alongside each of "nothing", "kill", "snapshot", "compare" or "truncate". Returns the errors."""
         self._receiver.responder = self._respond
-        await run(self._dsn, ISSUE_TABLES + _ROWS)
+        await run(self._dsn, ISSUE_TABLES + ISSUE_ROWS)
         destinations = {name: {"url": self._receiver.url(f"/{name}"), "topics": ["issues.*"]} for name in self._indexes}
         captures = {"issues": issue_capture()}
         self._installation.configure(destinations, captures=captures, replica=_REPLICA, defaults=_DEFAULTS)
@@ -142,17 +142,24 @@ class QueryMirror:
                 await run(self._dsn, "TRUNCATE issue_label")
 
     async def _write(self, rng: random.Random) -> None:
-        """Runs random transactions. Only a conflict with another writer may fail one."""
-        async with connected(self._dsn) as connection:
-            for _ in range(_TRANSACTIONS_PER_BURST):
-                # Draw everything first, so that a conflict does not change the later transactions.
-                steps = [(_draw_change(rng), rng.random() / 25) for _ in range(rng.choice([1, 1, 2]))]
-                with contextlib.suppress(errors.DeadlockDetected, errors.UniqueViolation):
-                    async with connection.transaction():
-                        for statement, pause_s in steps:
-                            await connection.execute(statement.encode())
-                            await asyncio.sleep(pause_s)  # lets other transactions commit in between
-                    self.counts["transactions"] += 1
+        committed = await write_randomly(self._dsn, rng)
+        self.counts["transactions"] += committed
+
+
+async def write_randomly(dsn: str, rng: random.Random) -> int:
+    """Runs random transactions, and returns how many committed. Only a conflict with another writer may fail one."""
+    committed = 0
+    async with connected(dsn) as connection:
+        for _ in range(_TRANSACTIONS_PER_BURST):
+            # Draw everything first, so that a conflict does not change the later transactions.
+            steps = [(_draw_change(rng), rng.random() / 25) for _ in range(rng.choice([1, 1, 2]))]
+            with contextlib.suppress(errors.DeadlockDetected, errors.UniqueViolation):
+                async with connection.transaction():
+                    for statement, pause_s in steps:
+                        await connection.execute(statement.encode())
+                        await asyncio.sleep(pause_s)  # lets other transactions commit in between
+                committed += 1
+    return committed
 
 
 def _draw_change(rng: random.Random) -> str:

@@ -1,5 +1,7 @@
-"""The filtered table sync in docs/produce/mirroring.md, from a django-oscar shop to Meilisearch."""
+"""The recipes in docs/produce/mirroring.md with Meilisearch. The filtered table sync uses a django-oscar shop."""
 
+import asyncio
+import random
 import signal
 from collections import Counter
 
@@ -11,6 +13,8 @@ from tests.support.installation import Installation
 from tests.support.markdown import snippet
 from tests.support.meilisearch import MASTER_KEY
 from tests.support.queries import rows, until, value
+from tests.support.query_mirror import IS_SETTLED, ISSUE_ROWS, write_randomly
+from tests.support.schema.queries import ISSUE_TABLES
 from tests.support.waiting import eventually
 
 FINISHED = "SELECT count(*) = 0 FROM outbox.job WHERE status IN ('pending', 'running', 'blocked')"
@@ -108,3 +112,26 @@ async def test_documented_recipe_for_a_composite_key_deletes_exactly_the_deleted
     await installation.succeed("run", "--until-idle")
     indexed = [(each["team"], each["number"]) for each in await meilisearch.documents("tickets")]
     assert sorted(indexed) == [(1, 2), (2, 1)]
+
+
+async def test_documented_query_capture_keeps_the_index_equal_to_the_query_under_concurrent_writes(
+    meilisearch, installation, connection, new_database, seed, length, report
+):
+    recipe = yaml.safe_load(snippet("docs/produce/mirroring.md", "query"))
+    search = recipe["destinations"]["search"]
+    search |= {"url": search["url"].replace("https://search.internal", meilisearch.url), "secrets": []}
+    installation.configure({"search": search}, captures=recipe["captures"])
+    await connection.execute(ISSUE_TABLES + ISSUE_ROWS)
+    for command in ("migrate", "sync"):
+        await installation.succeed(command)
+    await installation.start_two()
+
+    sizes = []
+    for burst in range(length(6, 40)):
+        await asyncio.gather(*(write_randomly(new_database, random.Random(f"{seed}-{burst}-{n}")) for n in range(6)))
+        await until(connection, IS_SETTLED)
+        expected = await rows(connection, f"SELECT d.id, to_jsonb(d) FROM ({recipe['captures']['issues']['query']}) d")
+        assert {each["id"]: each for each in await meilisearch.documents("issues")} == dict(expected)
+        sizes.append(len(expected))
+    report(f"documents after each burst: {sizes}")
+    assert any(sizes)
