@@ -27,7 +27,9 @@ _DEFAULTS = {"deadline_s": 2, "connect_timeout_s": 1}
 ISSUE_ROWS = """
 INSERT INTO repository SELECT n, 'r' || n FROM generate_series(1, 4) n;
 INSERT INTO label SELECT n, 'l' || n FROM generate_series(1, 4) n;
-INSERT INTO issue SELECT n, 1 + n % 4, 'new' FROM generate_series(1, 25) n
+INSERT INTO issue SELECT n, 1 + n % 4, 'new' FROM generate_series(1, 25) n;
+INSERT INTO issue_label SELECT id, 1 + id / 7 FROM issue;
+INSERT INTO comment (issue_id, body) SELECT id, 'first' FROM issue
 """
 # Few distinct values, so that documents often change back to an earlier state.
 _CHANGES = (

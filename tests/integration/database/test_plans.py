@@ -197,8 +197,8 @@ def test_min_or_max_planned_for_an_empty_table_does_not_scan_a_whole_index(empti
         plan = emptied.explain(name, dict.fromkeys(numbered_statement(name)[1]), "generic")
     aggregated = [child for node in nodes(plan) if node.get("Strategy") == "Plain" for child in node["Plans"]]
     whole = {each["Index Name"] for each in aggregated if "Index Name" in each and "Index Cond" not in each}
-    # job_running is exempt because the replicas' concurrency limits keep it small.
-    assert whole <= {"job_running"}
+    # job_running is exempt because the replicas' concurrency limits keep it small, and there are few captures.
+    assert whole <= {"job_running", "query_capture_pkey"}
 
 
 @pytest.mark.parametrize("mode", get_args(Mode))

@@ -32,7 +32,7 @@ async def sync(mode, receiver) -> None:
 @modes("single", without=["endpoint", "several", "run"])
 async def test_indexes_match_the_query_after_concurrent_writes(mode, receiver, database):
     mirror = QueryMirror(mode.installation, receiver, database, seed=1)
-    assert await mirror.run(["nothing", "snapshot", "kill"]) == []
+    assert await mirror.run(["snapshot", "nothing", "kill", "nothing", "nothing"]) == []
     assert mirror.counts["issues.updated"]
 
 
