@@ -126,11 +126,11 @@ async def test_documented_query_capture_keeps_the_index_equal_to_the_query_under
         await installation.succeed(command)
     await installation.start_two()
 
-    sizes = []
+    query, sizes = recipe["captures"]["issues"]["query"], []
     for burst in range(length(6, 40)):
         await asyncio.gather(*(write_randomly(new_database, random.Random(f"{seed}-{burst}-{n}")) for n in range(6)))
         await until(connection, IS_SETTLED)
-        expected = await rows(connection, f"SELECT d.id, to_jsonb(d) FROM ({recipe['captures']['issues']['query']}) d")
+        expected = await rows(connection, f"SELECT d.id, to_jsonb(d) FROM ({query}) d")  # noqa: S608
         assert {each["id"]: each for each in await meilisearch.documents("issues")} == dict(expected)
         sizes.append(len(expected))
     report(f"documents after each burst: {sizes}")
