@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from contextlib import closing
 from functools import cache
-from typing import get_args
+from typing import NamedTuple, get_args
 
 import psycopg
 import pytest
@@ -113,6 +113,13 @@ def emptied(postgres: Postgres, template: str) -> Iterator[Planner]:
         yield planner
 
 
+class Execution(NamedTuple):
+    buffers: int
+    rows_in_loops: int
+    seq_scanned_tables: set[str]
+    indexes: set[str]
+
+
 @cache
 def parameters_of(case: Case, planner: Planner) -> Parameters:
     """Returns a case's parameters. They are cached because the lookup scans the table, which no test changes."""
@@ -120,22 +127,22 @@ def parameters_of(case: Case, planner: Planner) -> Parameters:
 
 
 @cache
-def execution(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> tuple[int, int]:
-    """Runs the statement twice, and returns the second execution's buffers and rows in loops."""
+def execution(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> Execution:
+    """Runs the statement twice, and describes the second execution."""
     parameters = parameters_of(case, planner)
     for _ in range(2):
         with planner.use_statistics(statistics):
             plan = planner.explain(case.statement, parameters, mode, analyze=True)
-    return buffers(plan), rows_in_loops(plan)
+    return Execution(buffers(plan), rows_in_loops(plan), seq_scanned_tables(plan), indexes(plan))
 
 
 def cost(planner: Planner, case: Case, mode: Mode, statistics: Statistics) -> int:
-    return execution(planner, case, mode, statistics)[0]
+    return execution(planner, case, mode, statistics).buffers
 
 
 def max_rows(small: Planner, case: Case, mode: Mode) -> float:
     """Returns the limit on the rows in loops. A nested loop over two copies of a batch of 64 would add 4,096 rows."""
-    return 1.5 * execution(small, case, mode, "analysed")[1] + 1_000
+    return 1.5 * execution(small, case, mode, "analysed").rows_in_loops + 1_000
 
 
 @every_case
@@ -145,10 +152,9 @@ def test_statement_avoids_seq_scans_and_uses_only_the_indexes_listed_in_its_sql_
     large: Planner, name: str, mode: Mode, statistics: Statistics
 ) -> None:
     case = CASES[name]
-    with large.use_statistics(statistics):
-        plan = large.explain(case.statement, parameters_of(case, large), mode)
-    assert not seq_scanned_tables(plan) & {"job", "attempt", "operation", "expiry"}
-    used = {index for index in indexes(plan) if index.startswith(("job_", "attempt_", "operation_"))}
+    executed = execution(large, case, mode, statistics)
+    assert not executed.seq_scanned_tables & {"job", "attempt", "operation", "expiry"}
+    used = {index for index in executed.indexes if index.startswith(("job_", "attempt_", "operation_"))}
     assert used <= named_indexes(case.statement)
 
 
@@ -161,7 +167,7 @@ def test_statement_cost_stays_bounded_with_300_000_waiting_jobs(
     case = CASES[name]
     ordinary = cost(small, case, mode, "analysed")
     assert cost(large, case, mode, statistics) <= 1.5 * ordinary + case.extra
-    assert execution(large, case, mode, statistics)[1] <= max_rows(small, case, mode)
+    assert execution(large, case, mode, statistics).rows_in_loops <= max_rows(small, case, mode)
 
 
 @every_case
@@ -169,7 +175,9 @@ def test_rows_in_loops_stay_linear_after_an_analyze_that_found_no_waiting_job(
     small: Planner, analyzed_while_quiet: Planner, name: str
 ) -> None:
     case = CASES[name]
-    assert execution(analyzed_while_quiet, case, "generic", "analysed")[1] <= max_rows(small, case, "generic")
+    assert execution(analyzed_while_quiet, case, "generic", "analysed").rows_in_loops <= max_rows(
+        small, case, "generic"
+    )
 
 
 @every_case
