@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+import os
 import subprocess
 import time
 from collections.abc import Callable, Collection, Mapping
@@ -21,6 +22,8 @@ MINUTES = 60
 NEVER = " ".join(["Inf"] * (MINUTES + 1))
 # The Prometheus labels that identify a relay installation. Neither label is unique on its own.
 RELAY = {"namespace": "shop", "job": "relay"}
+# Go's garbage collector and its idle threads would take a quarter of promtool's CPU time.
+_LESS_CPU = {"GOGC": "off", "GOMEMLIMIT": "512MiB", "GOMAXPROCS": "1"}
 
 
 def alerts() -> dict[str, dict[str, Any]]:
@@ -97,9 +100,8 @@ async def check_expressions(folder: Path, series: list[dict[str, str]], expected
     }
     # JSON is valid YAML, and much faster to serialize.
     file.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": [test]}))
-    done = await asyncio.to_thread(
-        subprocess.run, ["promtool", "test", "rules", str(file)], capture_output=True, text=True, check=False
-    )
+    argv, environment = ["promtool", "test", "rules", str(file)], os.environ | _LESS_CPU
+    done = await asyncio.to_thread(subprocess.run, argv, env=environment, capture_output=True, text=True, check=False)
     return "" if done.returncode == 0 else done.stdout + done.stderr
 
 
