@@ -68,6 +68,14 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
         return (yield)
 
 
+@pytest.hookimpl(wrapper=True, specname="pytest_collection_modifyitems")
+def pytest_take_turns() -> Iterator[None]:
+    """Lets one worker at a time run Hypothesis's hook, which parses every imported module and caches the result."""
+    with Path(__file__).open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Sorts the tests by ORDER. If RELAY_TEST_POOLER is set, deselects the tests that would not use the pooler."""
 
