@@ -17,11 +17,6 @@ class KnownIssue(NamedTuple):
 
 KNOWN_ISSUES = [
     KnownIssue(TOTAL, r"admin POST /replays$", "The start counts the whole range in one request."),
-    KnownIssue(
-        TOTAL,
-        r"command replay --destination |admin POST /api/v1/replays$",
-        "The preview searches three indexes per entity, and each is one level deeper in the large dataset.",
-    ),
 ]
 
 
