@@ -5,6 +5,7 @@ pg_depend would be simpler, but it omits built-in functions, and does not say ho
 
 import itertools
 import re
+from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -39,6 +40,8 @@ class QueryTree:
     def __init__(self, view: int, tree: str, views: Mapping[int, str], bodies: Mapping[int, str]) -> None:
         self._views, self._bodies, self._numbers = views, bodies, itertools.count(RESULT + 1)
         self._equal: dict[Term, set[Term]] = {}
+        self._copied_from: dict[Term, Term | None] = {}
+        self._partitions = defaultdict[int, list[set[Term | None]]](list)
         self.reads: list[Read] = []
         self.functions: set[int] = set()
         self.reads_clock = self.locks_rows = False
@@ -52,6 +55,15 @@ class QueryTree:
         """Returns the columns that the query joins with a column, or copies it to or from."""
         return self._equal.get(term, {term})
 
+    def mixes_values(self, column: Term) -> bool:
+        """Whether a window or DISTINCT ON combines rows with different values of a column, on its way to the result."""
+        term: Term | None = column
+        while term:
+            if any(self.equal_to(column).isdisjoint(each) for each in self._partitions[term[0]]):
+                return True
+            term = self._copied_from.get(term)
+        return False
+
     def _walk_query(self, query: _Node, number: int, outer: Sequence[_Scope], view: int | None = None) -> None:
         entries = query[":rtable"] or []
         # The branches of a UNION share their columns.
@@ -63,6 +75,7 @@ class QueryTree:
             if entry.get(":relid") != str(view):
                 self._walk_entry(entry, inner, scopes)
         self._copy([each[":expr"] for each in _outputs(query)], number, scopes)
+        self._partitions[number] += ({_term(it, scopes) for it in each} for each in _partitions(query))
         self._walk_expression([value for field, value in query.items() if field not in (":rtable", ":cteList")], scopes)
 
     def _walk_entry(self, entry: _Node, number: int, scopes: Sequence[_Scope]) -> None:
@@ -95,7 +108,8 @@ class QueryTree:
 
     def _copy(self, expressions: Sequence[_Node | None], number: int, scopes: Sequence[_Scope]) -> None:
         for position, expression in enumerate(expressions, 1):
-            self._join((number, position), _term(expression, scopes))
+            self._copied_from[number, position] = term = _term(expression, scopes)
+            self._join((number, position), term)
 
     def _join(self, *terms: Term | None) -> None:
         joined = {each for term in terms if term for each in self.equal_to(term)}
@@ -104,6 +118,14 @@ class QueryTree:
 
 def _outputs(query: _Node) -> list[_Node]:
     return [each for each in query[":targetList"] or () if each[":resjunk"] == "false"]
+
+
+def _partitions(query: _Node) -> Iterator[list[_Node]]:
+    """Yields the expressions of each PARTITION BY, and of DISTINCT ON."""
+    expressions = {each[":ressortgroupref"]: each[":expr"] for each in query[":targetList"] or ()}
+    clauses = [each[":partitionClause"] or () for each in query[":windowClause"] or ()]
+    for clause in clauses + ([query[":distinctClause"]] if query[":hasDistinctOn"] == "true" else []):
+        yield [expressions[each[":tleSortGroupRef"]] for each in clause]
 
 
 def _term(node: _Node | None, scopes: Sequence[_Scope]) -> Term | None:

@@ -101,7 +101,7 @@ class _Checker:
         self._functions = [parsed.functions[each] for each in sorted(self._tree.functions) if each]
         self._names = [name for name, _ in parsed.columns]
         key = self._names.index(declared.key) + 1 if declared.key in self._names else 0
-        self._key_terms = self._tree.equal_to((RESULT, key))
+        self._key = RESULT, key
 
     def find_key_origin(self) -> ColumnName | None:
         """Returns a source column that contains every key. A UNION or an expression has none."""
@@ -161,11 +161,17 @@ class _Checker:
             if each.volatility == "s" and not (each.is_native or each.tree):
                 cause = f"the tables that {each.name} reads cannot be checked"
                 yield Advice(cause, "make sure that they are in `sources`, or write its body with BEGIN ATOMIC")
+        sources = self._declared.sources
+        # A link from a table to itself can describe how documents depend on each other.
+        has_self_link = any(link.to and link.to.table == table for table, links in sources.items() for link in links)
+        if self._tree.mixes_values(self._key) and not has_self_link:
+            cause = "a window function or DISTINCT ON combines rows of several documents, so changes may be missed"
+            yield Advice(cause, f"add {self._declared.key} to PARTITION BY or DISTINCT ON")
         reads = defaultdict[TableName, list[Read]](list)
         for read in self._tree.reads:
             if source := self._find_source(self._relations[read.relation]):
                 reads[source].append(read)
-        for table, links in self._declared.sources.items():
+        for table, links in sources.items():
             unlinked = (each for each in reads[table] if not any(self._follows(each, it, reads) for it in links))
             if len(reads[table]) > len(links) and any(unlinked):
                 cause = f"the query reads {table} more often than it has links, so some of its changes may be missed"
@@ -175,7 +181,7 @@ class _Checker:
         """Whether the query visibly joins an occurrence of a source in the way that a link describes."""
         term = self._find_term(read, link.column)
         if link.to is None:
-            return term in self._key_terms
+            return term in self._tree.equal_to(self._key)
         others = (each for each in reads[link.to.table] if each != read)
         return any(self._find_term(each, link.to.name) in self._tree.equal_to(term) for each in others)
 
