@@ -30,6 +30,8 @@ CREATE TABLE outbox.query_capture (
     is_held        boolean NOT NULL DEFAULT false,
     -- The maximum number of notes and of keys per refresh. A timeout lowers it.
     batch_size     integer NOT NULL DEFAULT 500,
+    -- When to read a document that has timed out again.
+    retry_at       timestamptz,
     -- When the first scan stopped recording digests without sending them; 'infinity' while it runs.
     recorded_until timestamptz,
     -- The row of a removed capture stays, so that a replica with an outdated configuration does not recreate it.
@@ -239,7 +241,11 @@ BEGIN
         -- A running scan has compared its earlier batches under the old conditions.
         UPDATE outbox.capture_scan s SET progress = DEFAULT, examined = 0
          WHERE s.capture = name AND s.finished_at IS NULL;
-        PERFORM outbox.request_comparison(name);
+        PERFORM outbox.request_comparison(name, 'prune')
+           FROM outbox.capture_scan s
+          WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NULL
+            AND is_changed AND has_tenant AND NOT earlier.is_held;
+        PERFORM outbox.request_comparison(name, 'compare');
     END IF;
     PERFORM outbox.replace_note_functions(name, definition);
 END

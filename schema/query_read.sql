@@ -115,7 +115,7 @@ BEGIN
 END
 $$;
 
--- Returns the query's rows that satisfy `condition`, as {"key", "tenant", "payload"} or {"key", "problem"}. The payload
+-- Returns the query's rows that satisfy `condition`, as {"key", "tenant"} with a "payload" or a "problem". The payload
 -- is the text that a table capture with the shape `row` would send.
 CREATE FUNCTION outbox.read_documents(definition jsonb, condition text) RETURNS jsonb[]
     LANGUAGE plpgsql
@@ -124,21 +124,23 @@ AS $$
 BEGIN
     -- Each OFFSET 0 keeps its subquery's expressions from being evaluated more than once.
     RETURN outbox.run_query(definition, format($read$
-        SELECT CASE WHEN (r.event).fault IS NOT TRUE
-                    THEN pg_catalog.jsonb_build_object('key', r.key, 'tenant', (r.event).tenant,
-                                                       'payload', (r.event).payload::pg_catalog.text)
-                    ELSE pg_catalog.jsonb_build_object('key', r.key, 'problem', CASE
-                        WHEN r.key IS NULL THEN 'the key is null'
-                        WHEN (r.event).payload ->> 'omitted' = 'true' THEN (r.event).payload ->> 'omitted_because'
-                        ELSE 'the tenant must have 1 to 255 bytes' END) END
-          FROM (SELECT pg_catalog.to_jsonb(d.%1$I) #>> '{}' AS key,
+        SELECT pg_catalog.jsonb_build_object(
+                   'key', r.key, 'tenant', r.tenant,
+                   'payload', CASE WHEN (r.event).fault IS NOT TRUE THEN (r.event).payload::pg_catalog.text END,
+                   'problem', CASE
+                       WHEN (r.event).fault IS NOT TRUE THEN NULL
+                       WHEN r.key IS NULL THEN 'the key is null'
+                       WHEN (r.event).payload ->> 'omitted' = 'true' THEN (r.event).payload ->> 'omitted_because'
+                       ELSE 'the tenant must have 1 to 255 bytes' END)
+          FROM (SELECT pg_catalog.to_jsonb(d.%1$I) #>> '{}' AS key, pg_catalog.to_jsonb(%6$s) #>> '{}' AS tenant,
                        (outbox_capture.read('created', d.*, d.*, NULL, ARRAY[%1$L], NULL, NULL,
                                             %2$L, 'row', %3$L))[1] AS event
                   FROM (SELECT * FROM %4$s q WHERE %5$s OFFSET 0) d
                 OFFSET 0) r$read$,
         definition ->> 'key', definition ->> 'tenant',
         (SELECT array_agg(e.name #>> '{}') FROM jsonb_path_query(definition, '$.as_text[*] ? (@ != null)') AS e (name)),
-        outbox.query_relation(definition), condition));
+        outbox.query_relation(definition), condition,
+        coalesce('d.' || quote_ident(definition ->> 'tenant'), 'NULL::boolean')));
 END
 $$;
 
@@ -194,11 +196,29 @@ END
 $$;
 
 -- The entry point of every reader. A request has `notes` to follow, `keys` to read, or a `limit` of keys to list.
+-- With `only_tenant`, the planner omits the documents' other columns, which may be slow or fail.
 CREATE FUNCTION outbox.read_query(definition jsonb, request jsonb) RETURNS jsonb
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
+    SET lock_timeout = '250ms'
 AS $$
+DECLARE
+    source regclass;
 BEGIN
+    -- A rewritten table looks empty to an older snapshot, and a function locks its tables only after the query began.
+    FOR source IN
+        SELECT DISTINCT t.id FROM outbox.query_links(definition) l, to_regclass(l.source) AS t (id)
+         WHERE request ? 'keys' AND t.id IS NOT NULL
+    LOOP
+        EXECUTE format('LOCK TABLE ONLY %s IN ACCESS SHARE MODE', source);
+    END LOOP;
+    IF request ? 'only_tenant' THEN
+        definition := definition || jsonb_build_object('query', format(
+            'SELECT %s FROM %s q',
+            concat_ws(', ', quote_ident(definition ->> 'key'),
+                      quote_ident(nullif(definition ->> 'tenant', definition ->> 'key'))),
+            outbox.query_relation(definition)));
+    END IF;
     IF request ? 'notes' THEN
         RETURN to_jsonb(outbox.follow_query_links(definition, ARRAY(SELECT jsonb_array_elements(request -> 'notes'))));
     ELSIF request ? 'keys' THEN

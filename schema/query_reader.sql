@@ -34,6 +34,20 @@ BEGIN
 END
 $$;
 
+-- Raises an error if `login` could alter its reader, unless it has the privileges of the outbox's owner anyway.
+CREATE FUNCTION outbox.check_query_login(login text) RETURNS void
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF has_schema_privilege(login, 'outbox_query', 'USAGE') AND NOT pg_has_role(login, current_user, 'MEMBER') THEN
+        RAISE EXCEPTION '% can use the schema outbox_query, so it could run code as the owner of the outbox; revoke '
+                        'its pg_read_all_data, pg_write_all_data or USAGE on that schema', quote_ident(login)
+            USING ERRCODE = 'insufficient_privilege';
+    END IF;
+END
+$$;
+
 CREATE FUNCTION outbox.drop_query_reader(name text) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -108,6 +122,7 @@ BEGIN
     LOOP
         EXECUTE format('REVOKE ALL ON SCHEMA outbox_query FROM %s CASCADE', stranger);
     END LOOP;
+    PERFORM outbox.check_query_login(NEW.login);
     SELECT min(p.oid::regprocedure::text) INTO stranger
       FROM pg_proc p
      WHERE p.pronamespace = to_regnamespace('outbox_query')
@@ -141,6 +156,7 @@ BEGIN
                         quote_ident(capture.login)
             USING ERRCODE = 'undefined_function';
     END IF;
+    PERFORM outbox.check_query_login(capture.login);
     BEGIN
         SET LOCAL transaction_read_only = on;
         EXECUTE format('SELECT %s($1, NULL::outbox_capture.event)', outbox.query_reader(capture.name))

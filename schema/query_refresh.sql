@@ -7,19 +7,20 @@
 -- The refreshes and scans of a capture run one at a time, so jobs are in the order of the reads.
 
 -- What was last queued for each document. A document with a problem keeps its digest, and is read again at its next
--- note or comparison.
+-- note or comparison. After a timeout it is also retried, because the server may only have been busy.
 CREATE TABLE outbox.capture_document (
     capture     text    NOT NULL,
     id          text    COLLATE "C" NOT NULL,    -- see outbox.document_id
     key         text,
     tenant      text,
-    digest      bytea,                           -- null if the document has only ever had a problem
+    digest      bytea,                           -- null if receivers have no version; empty to force an event
     is_recorded boolean NOT NULL DEFAULT false,  -- whether the first scan stored the digest without sending a job
     problem     text,
+    timeouts    integer,                         -- consecutive reads that timed out, or null
     CONSTRAINT capture_document_pkey PRIMARY KEY (capture, id)
 );
 
-CREATE INDEX capture_document_problem ON outbox.capture_document (capture) WHERE problem IS NOT NULL;
+CREATE INDEX capture_document_problem ON outbox.capture_document (capture, timeouts) WHERE problem IS NOT NULL;
 
 COMMENT ON TABLE outbox.capture_document IS 'A digest of each document that a query capture has queued.';
 
@@ -46,7 +47,11 @@ CREATE FUNCTION outbox.send_documents(
 AS $$
 #variable_conflict use_variable
 DECLARE
-    read CONSTANT record := outbox.call_query_reader(capture, jsonb_build_object('keys', keys), is_last_try);
+    request CONSTANT jsonb := jsonb_build_object('keys', keys);
+    timed_out CONSTANT text := 'the query times out';
+    tenants jsonb;
+    documents jsonb;
+    failure text;
     half CONSTANT integer := cardinality(keys) / 2;
     is_recording CONSTANT boolean := scan.kind IS NOT DISTINCT FROM 'record';
     -- Whether a `created` event for all subscribers also serves the snapshot.
@@ -54,31 +59,57 @@ DECLARE
                                       OR scan.destination = ANY (outbox.subscribers(capture.name || '.created'));
     events integer;
 BEGIN
-    IF read.problem IS NOT NULL AND half > 0 THEN
+    -- Even a document that cannot be read must leave its old tenant. Nothing may be read after a timeout, which a
+    -- statement gets only once.
+    IF cardinality(keys) = 1 AND capture.definition ->> 'tenant' IS NOT NULL THEN
+        SELECT * INTO tenants, failure
+          FROM outbox.call_query_reader(capture, request || '{"only_tenant": true}', is_last_try);
+    END IF;
+    IF failure IS NULL THEN
+        SELECT * INTO documents, failure FROM outbox.call_query_reader(capture, request, is_last_try);
+    END IF;
+    IF failure = timed_out THEN
+        UPDATE outbox.query_capture c SET retry_at = least(c.retry_at, clock_timestamp() + interval '30 s')
+         WHERE c.name = capture.name;
+    ELSIF failure IS NOT NULL AND half > 0 THEN
         events := outbox.send_documents(capture, keys[:half], scan, resend_recorded, false);
         RETURN events + outbox.send_documents(capture, keys[half + 1:], scan, resend_recorded, false);
     END IF;
 
     WITH fresh AS (
         SELECT outbox.document_id(r.key) AS id, r.key, min(r.tenant) AS tenant, min(r.payload) AS payload,
-               CASE WHEN r.key IS NOT NULL AND count(r.payload) + count(r.problem) > 1
-                    THEN 'the query returns this key more than once' ELSE min(r.problem) END AS problem
-          FROM (SELECT * FROM jsonb_to_recordset(read.result) AS d (key text, tenant text, payload text, problem text)
+               array_agg(r.tenant) FILTER (WHERE coalesce(r.payload, r.problem) IS NOT NULL) AS all_tenants,
+               coalesce(failure, CASE WHEN r.key IS NOT NULL AND count(r.payload) + count(r.problem) > 1
+                                      THEN 'the query returns this key more than once' END, min(r.problem)) AS problem
+          FROM (SELECT *
+                  FROM jsonb_to_recordset(coalesce(documents, tenants))
+                       AS d (key text, tenant text, payload text, problem text)
                  UNION ALL
-                SELECT unnest(keys), NULL, NULL, read.problem) r
+                SELECT unnest(keys), NULL, NULL, NULL) r
          GROUP BY r.key
     ),
     compared AS MATERIALIZED (
-        SELECT f.*, n.digest, s.digest AS old_digest, s.tenant AS old_tenant, s.problem AS old_problem,
-               s.is_recorded AS was_recorded, s.place,
-               f.problem IS NULL AND ((n.digest, f.tenant) IS DISTINCT FROM (s.digest, s.tenant)
-                                      OR resend_recorded AND s.is_recorded IS TRUE) AS is_changed,
-               s.digest IS NULL OR f.tenant IS DISTINCT FROM s.tenant AS is_new
+        SELECT f.*, s.tenant AS old_tenant, s.is_recorded AS was_recorded, s.place, a.*, b.*,
+               CASE WHEN b.is_sent THEN n.digest
+                    WHEN b.is_new THEN NULL
+                    WHEN f.problem IS NOT NULL AND (a.is_doubtful OR scan.kind = 'snapshot') THEN ''
+                    ELSE s.digest END AS digest,
+               CASE WHEN failure = timed_out THEN coalesce(s.timeouts, 0) + 1 END AS timeouts,
+               coalesce(f.problem, s.problem) IS NOT NULL AS has_or_had_problem
           FROM fresh f
          CROSS JOIN LATERAL (SELECT sha256(convert_to(f.payload, 'UTF8')) OFFSET 0) n (digest)
           LEFT JOIN LATERAL (
                SELECT d.*, d.ctid AS place
                  FROM outbox.capture_document d WHERE d.capture = capture.name AND d.id = f.id OFFSET 0) s ON true
+         CROSS JOIN LATERAL (
+               SELECT s.digest IS NOT NULL AND coalesce(documents, tenants) IS NOT NULL
+                      AND array_position(f.all_tenants, s.tenant) IS NULL AS is_removed,
+                      resend_recorded AND s.is_recorded IS TRUE AS is_doubtful,
+                      f.problem IS NULL AND n.digest IS NOT NULL AS is_usable) a
+         CROSS JOIN LATERAL (
+               SELECT s.digest IS NULL OR a.is_removed AS is_new,
+                      a.is_usable AND scan.kind IS DISTINCT FROM 'prune'
+                      AND (n.digest IS DISTINCT FROM s.digest OR a.is_removed OR a.is_doubtful) AS is_sent) b
     ),
     -- With a list of ids, a plan made for an empty table can read all of the capture's digests.
     forgotten AS (
@@ -86,16 +117,14 @@ BEGIN
          WHERE d.ctid = ANY (ARRAY(SELECT c.place FROM compared c WHERE c.digest IS NULL AND c.problem IS NULL))
     ),
     remembered AS (
-        INSERT INTO outbox.capture_document (capture, id, key, tenant, digest, is_recorded, problem)
-        SELECT capture.name, c.id, c.key, CASE WHEN c.is_changed THEN c.tenant ELSE c.old_tenant END,
-               CASE WHEN c.is_changed THEN c.digest ELSE c.old_digest END,
-               CASE WHEN c.is_changed THEN is_recording ELSE c.was_recorded IS TRUE END, c.problem
+        INSERT INTO outbox.capture_document (capture, id, key, tenant, digest, is_recorded, problem, timeouts)
+        SELECT capture.name, c.id, c.key, CASE WHEN c.is_sent THEN c.tenant ELSE c.old_tenant END, c.digest,
+               CASE WHEN c.is_sent THEN is_recording ELSE c.was_recorded IS TRUE END, c.problem, c.timeouts
           FROM compared c
-         WHERE (c.digest IS NOT NULL OR c.problem IS NOT NULL)
-           AND (c.is_changed OR c.problem IS DISTINCT FROM c.old_problem)
+         WHERE (c.digest IS NOT NULL OR c.problem IS NOT NULL) AND (c.is_sent OR c.has_or_had_problem)
             ON CONFLICT ON CONSTRAINT capture_document_pkey DO UPDATE
            SET tenant = excluded.tenant, digest = excluded.digest, is_recorded = excluded.is_recorded,
-               problem = excluded.problem
+               problem = excluded.problem, timeouts = excluded.timeouts
     )
     INSERT INTO outbox.job (topic, entity_key, tenant, destination, priority, payload, body, content_type)
     SELECT capture.name || e.suffix, capture.name || ':' || c.id, e.tenant, e.destination,
@@ -103,16 +132,40 @@ BEGIN
            CASE WHEN e.payload IS NULL THEN ''::bytea END, CASE WHEN e.payload IS NULL THEN 'application/json' END
       FROM compared c
      CROSS JOIN LATERAL (VALUES
-           (1, '.deleted', c.old_tenant, NULL, NULL,
-            c.is_changed AND c.old_digest IS NOT NULL AND (c.digest IS NULL OR c.is_new)),
-           (2, CASE WHEN c.is_new THEN '.created' ELSE '.updated' END, c.tenant, NULL, c.payload,
-            c.is_changed AND c.digest IS NOT NULL),
+           (1, '.deleted', c.old_tenant, NULL, NULL, c.is_removed),
+           (2, CASE WHEN c.is_new THEN '.created' ELSE '.updated' END, c.tenant, NULL, c.payload, c.is_sent),
            (3, '.created', c.tenant, nullif(scan.destination, ''), c.payload,
-            scan.kind = 'snapshot' AND c.digest IS NOT NULL AND c.problem IS NULL AND NOT (c.is_new AND is_subscribed))
+            scan.kind = 'snapshot' AND c.is_usable AND NOT (c.is_new AND is_subscribed))
            ) AS e (step, suffix, tenant, destination, payload, is_due)
      WHERE e.is_due AND NOT is_recording
      ORDER BY c.id, e.step;
     GET DIAGNOSTICS events = ROW_COUNT;
+    RETURN events;
+END
+$$;
+
+-- Reads the document with the fewest timeouts again, and returns the number of events. Another timeout postpones all of
+-- the capture's retries, so that slow documents rarely delay the others, however many there are.
+CREATE FUNCTION outbox.retry_document(own outbox.query_capture) RETURNS integer
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    keys CONSTANT text[] := ARRAY(SELECT d.key
+                                    FROM outbox.capture_document d
+                                   WHERE d.capture = own.name AND d.problem IS NOT NULL AND d.timeouts > 0
+                                   ORDER BY d.timeouts
+                                   LIMIT 1);
+    events CONSTANT integer := outbox.send_documents(own, keys, NULL, false, true);
+    pause CONSTANT interval := CASE WHEN outbox.has_timed_out() THEN '30 s' ELSE '0' END;
+BEGIN
+    UPDATE outbox.query_capture c
+       SET retry_at = (SELECT clock_timestamp() + pause * 2 ^ least(d.timeouts - 1, 10)
+                         FROM outbox.capture_document d
+                        WHERE d.capture = own.name AND d.problem IS NOT NULL AND d.timeouts > 0
+                        ORDER BY d.timeouts
+                        LIMIT 1)
+     WHERE c.name = own.name;
     RETURN events;
 END
 $$;
@@ -162,8 +215,8 @@ BEGIN
 END
 $$;
 
--- Returns the work that replicas can do now: a row for each capture that has notes, and one for each capture with a
--- scan that can advance. The times are those of the first and the latest consecutive failure of that work.
+-- Returns the work that replicas can do now: a row for each capture that has notes or a due retry, and one for each
+-- capture with a scan that can advance. The times are those of that work's first and latest consecutive failure.
 --
 -- locks   none.
 -- index   capture_note_age, and job_due while a scan is running.
@@ -178,8 +231,10 @@ BEGIN
     RETURN QUERY
     SELECT c.name, false, c.error_since, c.failed_at
       FROM outbox.query_capture c
-     CROSS JOIN LATERAL (SELECT FROM outbox.capture_note n WHERE n.capture = c.name ORDER BY n.noted_at DESC LIMIT 1) n
-     WHERE c.removed_at IS NULL
+      LEFT JOIN LATERAL (
+           SELECT o.noted_at FROM outbox.capture_note o WHERE o.capture = c.name ORDER BY o.noted_at DESC LIMIT 1) n
+        ON true
+     WHERE c.removed_at IS NULL AND (n.noted_at IS NOT NULL OR c.retry_at <= now())
      UNION ALL
     SELECT c.name, true, s.error_since, s.failed_at
       FROM outbox.query_capture c
@@ -195,8 +250,8 @@ BEGIN
 END
 $$;
 
--- Handles one batch of notes. Commit after each call. The caller's statement_timeout limits the query. `jobs` counts
--- events before their fan-out, and `outcome` is:
+-- Handles one batch of notes, or a retry. Commit after each call. The caller's statement_timeout limits the query.
+-- `jobs` counts events before their fan-out, and `outcome` is:
 --
 --   done     The batch was handled, and more notes may be waiting.
 --   idle     No note was waiting.
@@ -227,48 +282,55 @@ BEGIN
         RETURN;
     END IF;
     BEGIN
-        WITH note AS (
-            DELETE FROM outbox.capture_note n
-             WHERE n.ctid = ANY (ARRAY(
-                       (SELECT o.ctid FROM outbox.capture_note o WHERE o.capture = name
-                         ORDER BY o.noted_at LIMIT (own.batch_size + 1) / 2)
-                        UNION
-                       (SELECT o.ctid FROM outbox.capture_note o WHERE o.capture = name
-                         ORDER BY o.noted_at DESC LIMIT own.batch_size / 2)))
-            RETURNING n.*
-        )
-        SELECT count(*) AS notes, min(n.noted_at) AS oldest_at,
-               jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value))
-                   FILTER (WHERE l.source IS NOT NULL) AS changes,
-               array_agg(n.value) FILTER (WHERE n.source = '') AS keys,
-               bool_or(l.source IS NULL AND n.source IS DISTINCT FROM '') AS needs_comparison
-          INTO taken
-          FROM note n
-          LEFT JOIN (SELECT DISTINCT k.source, k.column_name FROM outbox.query_links(own.definition) k) l
-         USING (source, column_name);
-        attempted := taken.notes;
-        IF attempted = 0 THEN
-            outcome := 'idle';
-            RETURN;
-        END IF;
+        -- A retry takes its turn like a note from the time when it became due.
+        IF own.retry_at <= least(now(), (SELECT o.noted_at FROM outbox.capture_note o WHERE o.capture = name
+                                          ORDER BY o.noted_at LIMIT 1)) THEN
+            jobs := outbox.retry_document(own);
+        ELSE
+            WITH note AS (
+                DELETE FROM outbox.capture_note n
+                 WHERE n.ctid = ANY (ARRAY(
+                           (SELECT o.ctid FROM outbox.capture_note o WHERE o.capture = name
+                             ORDER BY o.noted_at LIMIT (own.batch_size + 1) / 2)
+                            UNION
+                           (SELECT o.ctid FROM outbox.capture_note o WHERE o.capture = name
+                             ORDER BY o.noted_at DESC LIMIT own.batch_size / 2)))
+                RETURNING n.*
+            )
+            SELECT count(*) AS notes, min(n.noted_at) AS oldest_at,
+                   jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value))
+                       FILTER (WHERE l.source IS NOT NULL) AS changes,
+                   array_agg(n.value) FILTER (WHERE n.source = '') AS keys,
+                   bool_or(l.source IS NULL AND n.source IS DISTINCT FROM '') AS needs_comparison
+              INTO taken
+              FROM note n
+              LEFT JOIN (SELECT DISTINCT k.source, k.column_name FROM outbox.query_links(own.definition) k) l
+             USING (source, column_name);
+            attempted := taken.notes;
+            IF attempted = 0 THEN
+                outcome := 'idle';
+                RETURN;
+            END IF;
 
-        -- A comparison also stands in for links that cannot be followed, as when one row affects too many documents.
-        followed := outbox.call_query_reader(own, jsonb_build_object('notes', coalesce(taken.changes, '[]')),
-                                             own.batch_size = 1);
-        IF taken.needs_comparison OR followed.problem IS NOT NULL THEN
-            PERFORM outbox.request_comparison(name);
+            -- A comparison also stands in for links that cannot be followed, as when a row affects too many documents.
+            followed := outbox.call_query_reader(own, jsonb_build_object('notes', coalesce(taken.changes, '[]')),
+                                                 own.batch_size = 1);
+            IF taken.needs_comparison OR followed.problem IS NOT NULL THEN
+                PERFORM outbox.request_comparison(name, 'compare');
+                PERFORM outbox.request_comparison(name, 'prune') WHERE own.is_held;
+            END IF;
+            keys := ARRAY(SELECT k.key
+                            FROM unnest(ARRAY(SELECT jsonb_array_elements_text(followed.result)) || taken.keys)
+                                 WITH ORDINALITY k (key, place)
+                           GROUP BY k.key
+                           ORDER BY min(k.place));
+            INSERT INTO outbox.capture_note (capture, source, value, noted_at)
+            SELECT name, '', unnest(keys[own.batch_size + 1:]), taken.oldest_at;
+            attempted := greatest(attempted, cardinality(keys));
+            -- The first scan may have recorded the change that an older note stands for.
+            jobs := outbox.send_documents(own, keys[:own.batch_size], NULL,
+                                          taken.oldest_at <= own.recorded_until IS TRUE, own.batch_size = 1);
         END IF;
-        keys := ARRAY(SELECT k.key
-                        FROM unnest(ARRAY(SELECT jsonb_array_elements_text(followed.result)) || taken.keys)
-                             WITH ORDINALITY k (key, place)
-                       GROUP BY k.key
-                       ORDER BY min(k.place));
-        INSERT INTO outbox.capture_note (capture, source, value, noted_at)
-        SELECT name, '', unnest(keys[own.batch_size + 1:]), taken.oldest_at;
-        attempted := greatest(attempted, cardinality(keys));
-        -- The first scan may have recorded the change that an older note stands for.
-        jobs := outbox.send_documents(own, keys[:own.batch_size], NULL, taken.oldest_at <= own.recorded_until IS TRUE,
-                                      own.batch_size = 1);
         outcome := 'done';
     EXCEPTION WHEN OTHERS OR query_canceled THEN
         SELECT 'failed', SQLERRM, SQLSTATE INTO outcome, failure, state;

@@ -5,9 +5,10 @@
 --   compare    Sends the documents that are new, changed or gone.
 --   snapshot   Does the same, and also sends every document to a destination or to all subscribers.
 --   record     Stores digests and sends nothing. A capture with a tenant runs this scan before any other.
+--   prune      Sends only deletes. It runs if a held comparison also stands for changes to rows, as after a TRUNCATE.
 --
 -- A scan visits the documents that have a digest, and then the keys that have none. Recording visits only the second
--- group, because replacing a digest without a job would lose an event.
+-- group, because replacing a digest without a job would lose an event. Pruning visits only the first.
 
 -- A running scan, or the last finished one.
 CREATE TABLE outbox.capture_scan (
@@ -34,14 +35,15 @@ CREATE TABLE outbox.capture_scan (
 COMMENT ON TABLE outbox.capture_scan IS 'The progress of the comparisons and snapshots of query captures.';
 
 -- Ensures that a whole comparison runs after now. A running comparison finishes first, so that frequent requests cannot
--- keep it from reaching the last documents. The caller holds the refresh lock.
-CREATE FUNCTION outbox.request_comparison(name text) RETURNS void
+-- keep it from reaching the last documents. `kind` is 'compare' or 'prune'. The caller holds the refresh lock.
+CREATE FUNCTION outbox.request_comparison(name text, kind text) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
+#variable_conflict use_variable
 BEGIN
-    DELETE FROM outbox.capture_scan s WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NOT NULL;
-    INSERT INTO outbox.capture_scan AS s (capture, kind) VALUES (name, 'compare')
+    DELETE FROM outbox.capture_scan s WHERE s.capture = name AND s.kind = kind AND s.finished_at IS NOT NULL;
+    INSERT INTO outbox.capture_scan AS s (capture, kind) VALUES (name, kind)
         ON CONFLICT ON CONSTRAINT capture_scan_pkey DO UPDATE SET must_repeat = s.progress <> '{}';
 END
 $$;
@@ -76,8 +78,9 @@ BEGIN
                   HINT = 'To send those events, run `relay capture compare` with --all.';
     END IF;
     UPDATE outbox.query_capture c SET is_held = false WHERE c.name = name AND c.is_held;
+    DELETE FROM outbox.capture_scan s WHERE s.capture = name AND s.kind = 'prune';
     IF kind = 'compare' THEN
-        PERFORM outbox.request_comparison(name);
+        PERFORM outbox.request_comparison(name, kind);
     ELSE
         DELETE FROM outbox.capture_scan s
          WHERE (s.capture, s.kind, s.destination) = (name, kind, destination) AND s.finished_at IS NOT NULL;
@@ -117,7 +120,7 @@ AS $$
 DECLARE
     scan outbox.capture_scan;
     busiest record;
-    must_wait boolean := own.is_held;
+    is_recording boolean := false;
 BEGIN
     FOR scan IN
         SELECT * FROM outbox.capture_scan s WHERE s.capture = own.name AND s.finished_at IS NULL
@@ -126,8 +129,8 @@ BEGIN
         SELECT scan.kind, scan.destination, 0, NULL INTO kind, destination, room, waits_for;
         IF kind = 'record' THEN
             room := scan.batch_size;
-            must_wait := true;
-        ELSIF NOT must_wait THEN
+            is_recording := true;
+        ELSIF NOT is_recording AND (kind = 'prune' OR NOT own.is_held) THEN
             SELECT * INTO busiest
               FROM outbox.capture_backlog(ARRAY[own.name || '.created', own.name || '.updated', own.name || '.deleted'],
                                           own.definition ->> 'tenant' IS NOT NULL, nullif(destination, ''), 3,
@@ -180,7 +183,7 @@ BEGIN
     BEGIN
         IF scan.kind <> 'record' AND NOT scan.progress ? 'listed' THEN
             SELECT array_agg(d.key), CASE WHEN count(*) = turn.room THEN jsonb_build_object('id', max(d.id))
-                                          ELSE '{"listed": null}' END
+                                          WHEN scan.kind <> 'prune' THEN '{"listed": null}' END
               INTO keys, next_progress
               FROM (SELECT o.id, o.key
                       FROM outbox.capture_document o
@@ -213,7 +216,7 @@ BEGIN
                finished_at = CASE WHEN next_progress IS NULL THEN now() END
          WHERE (s.capture, s.kind, s.destination) = (scan.capture, scan.kind, scan.destination);
         IF next_progress IS NULL AND scan.must_repeat THEN
-            PERFORM outbox.request_comparison(name);
+            PERFORM outbox.request_comparison(name, scan.kind);
         ELSIF next_progress IS NULL AND scan.kind = 'record' THEN
             UPDATE outbox.query_capture c SET recorded_until = clock_timestamp() WHERE c.name = own.name;
         END IF;

@@ -10,7 +10,7 @@ from relay.text.counts import join_names, pluralize
 
 # outbox.query_captures counts the documents with a problem up to this number.
 _UNUSABLE_CAP = 1_000
-_SCAN_NAMES = {"compare": "comparison", "record": "initial scan", "snapshot": "snapshot"}
+_SCAN_NAMES = {"compare": "comparison", "record": "initial scan", "snapshot": "snapshot", "prune": "scan for deletes"}
 
 
 def trigger_problems(capture: QueryCapture, state: str) -> Iterator[CaptureProblem]:
@@ -42,7 +42,10 @@ def refresh_problems(capture: QueryCapture, example: tuple[str | None, str] | No
     if capture.is_held:
         cause = f"the query of {name} has changed, and its comparison is held so that customers get no flood of events"
         remedy = f"to send every document that differs, run `relay capture compare {shell_quote(name)} --all`"
-        yield make_problem("held", "warning", cause, remedy)
+        if any(scan.kind == "prune" for scan in capture.scans):
+            yield make_problem("failing", "fault", f"{cause}, but changes to its rows wait for that comparison", remedy)
+        else:
+            yield make_problem("held", "warning", cause, remedy)
     if capture.unusable:
         cause = f"{pluralize(capture.unusable, 'document', cap=_UNUSABLE_CAP)} of {name} cannot be sent"
         if example:

@@ -245,11 +245,12 @@ class Capture(CaptureDefinition):
 class CaptureScan:
     """The progress of a running or finished scan of all of a query capture's documents.
 
-    A `record` scan is the first scan of a capture with a tenant, and sends nothing. `examined` counts the keys read,
-    and `sent` the events queued. `waits_for` is the receiver whose backlog pauses the scan, or "" if there is none.
+    A `record` scan is the first scan of a capture with a tenant, and sends nothing. A `prune` scan sends the deletes of
+    a held comparison. `examined` counts the keys read, and `sent` the events queued. `waits_for` is the receiver whose
+    backlog pauses the scan, or "" if there is none.
     """
 
-    kind: Literal["compare", "snapshot", "record"]
+    kind: Literal["compare", "snapshot", "record", "prune"]
     destination: str | None
     examined: int
     sent: int

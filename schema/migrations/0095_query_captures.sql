@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      c6e14871bd56
+-- functions:      e6c2525e0415
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
@@ -15,6 +15,7 @@ CREATE TABLE outbox.query_capture (
     failed_at      timestamptz,
     is_held        boolean NOT NULL DEFAULT false,
     batch_size     integer NOT NULL DEFAULT 500,
+    retry_at       timestamptz,
     recorded_until timestamptz,
     removed_at     timestamptz,
     CONSTRAINT query_capture_pkey PRIMARY KEY (name)
@@ -44,10 +45,11 @@ CREATE TABLE outbox.capture_document (
     digest      bytea,
     is_recorded boolean NOT NULL DEFAULT false,
     problem     text,
+    timeouts    integer,
     CONSTRAINT capture_document_pkey PRIMARY KEY (capture, id)
 );
 
-CREATE INDEX capture_document_problem ON outbox.capture_document (capture) WHERE problem IS NOT NULL;
+CREATE INDEX capture_document_problem ON outbox.capture_document (capture, timeouts) WHERE problem IS NOT NULL;
 
 COMMENT ON TABLE outbox.capture_document IS 'A digest of each document that a query capture has queued.';
 
@@ -95,6 +97,7 @@ CREATE FUNCTION outbox.document_id(key text) RETURNS text LANGUAGE plpgsql AS 'B
 CREATE FUNCTION outbox.send_documents(
     capture outbox.query_capture, keys text[], scan outbox.capture_scan, resend_recorded boolean, is_last_try boolean
 ) RETURNS integer LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.retry_document(own outbox.query_capture) RETURNS integer LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.begin_capture_batch(name text) RETURNS outbox.query_capture LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.end_capture_batch(state text, batch_size integer, attempted integer) RETURNS integer
     LANGUAGE plpgsql AS 'BEGIN END';
@@ -102,7 +105,7 @@ CREATE FUNCTION outbox.capture_work()
     RETURNS TABLE (name text, is_scan boolean, error_since timestamptz, failed_at timestamptz)
     LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.refresh_capture(name text, OUT outcome text, OUT jobs integer) LANGUAGE plpgsql AS 'BEGIN END';
-CREATE FUNCTION outbox.request_comparison(name text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.request_comparison(name text, kind text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.start_capture_scan(
     name text, kind text, destination text DEFAULT NULL, to_all boolean DEFAULT false, max_backlog integer DEFAULT NULL
 ) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
@@ -113,6 +116,7 @@ CREATE FUNCTION outbox.running_capture_scans(own outbox.query_capture)
 CREATE FUNCTION outbox.scan_capture(name text, OUT outcome text, OUT jobs integer) LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.query_reader(name text) RETURNS text LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.has_query_reader(name text, login text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.check_query_login(login text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.drop_query_reader(name text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.open_query_readers(name text, login text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.create_query_reader(name text, definition jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
@@ -151,7 +155,8 @@ REVOKE EXECUTE ON FUNCTION
     outbox.drop_query_reader, outbox.open_query_readers, outbox.create_query_reader, outbox.close_query_readers,
     outbox.call_query_reader, outbox.has_timed_out, outbox.run_query, outbox.query_relation,
     outbox.convert_query_values, outbox.follow_query_links, outbox.read_documents, outbox.read_documents_by_key,
-    outbox.list_query_keys, outbox.read_query, outbox.query_example, outbox.capture_backlog
+    outbox.list_query_keys, outbox.read_query, outbox.query_example, outbox.capture_backlog,
+    outbox.retry_document, outbox.check_query_login
   FROM PUBLIC;
 GRANT SELECT ON outbox.query_capture, outbox.capture_note, outbox.capture_document, outbox.capture_scan
    TO outbox_relay, outbox_reader;

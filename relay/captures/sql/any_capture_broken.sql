@@ -5,4 +5,6 @@
           GROUP BY c.topic
          HAVING count(*) > 1 OR bool_or(c.missing <> '{}' OR NOT c.key_is_primary))
  OR EXISTS (SELECT FROM outbox.capture_records() r WHERE r.state IN ('disabled', 'replaced', 'lost'))
- OR EXISTS (SELECT FROM outbox.query_captures() q WHERE q.state IN ('disabled', 'lost') OR q.error IS NOT NULL))
+ OR EXISTS (SELECT
+              FROM outbox.query_captures() q
+             WHERE q.state IN ('disabled', 'lost') OR q.error IS NOT NULL OR q.scans @> '[{"kind": "prune"}]'))

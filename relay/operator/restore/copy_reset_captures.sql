@@ -2,5 +2,5 @@
 --
 -- locks   the captures' rows.
 UPDATE outbox.query_capture
-   SET error = NULL, error_since = NULL, failed_at = NULL, is_held = false, recorded_until = NULL
+   SET error = NULL, error_since = NULL, failed_at = NULL, is_held = false, retry_at = NULL, recorded_until = NULL
  WHERE true

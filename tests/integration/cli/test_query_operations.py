@@ -52,6 +52,16 @@ async def test_held_comparison_is_reported_and_needs_all(deployment: Deployment,
     assert (tracker.sent(), await findings(deployment)) == (["updated 1", "updated 2"], {})
 
 
+async def test_change_that_waits_for_a_held_comparison_is_a_fault(deployment: Deployment, tracker: Tracker):
+    tracker.start(tenant="repository")
+    tracker.apply(tenant="repository", query=ISSUE_QUERY.replace("i.title", "i.title, i.views"))
+    tracker.owner.execute("TRUNCATE issue_label")
+    assert tracker.sent() == []
+    assert "`relay capture compare issues --all`" in (await findings(deployment))["capture_stuck"]["remedy"]
+    await deployment.run("capture", "compare", "issues", "--all")
+    assert await findings(deployment) == {}
+
+
 async def test_snapshot_for_several_subscribers_needs_a_choice(deployment: Deployment, tracker: Tracker):
     tracker.start()
     tracker.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('cache', '{issues.*}')")

@@ -176,6 +176,20 @@ def test_bad_row_is_reported_and_stops_no_other_document(tracker: Tracker, query
     assert (tracker.sent(), tracker.problems()) == (["updated 2"], {})
 
 
+@pytest.mark.parametrize("query", [query for query, _ in BAD_ROWS.values()], ids=BAD_ROWS)
+def test_bad_row_stays_with_its_tenant_only_until_the_tenant_changes(tracker: Tracker, query: str):
+    tracker.start(query=query, sources=ISSUE_ONLY, tenant="title")
+    for change, expected in [
+        ("views = 1", []),
+        ("title = 'new'", [("issues.deleted", "issues:1", "first")]),
+        ("title = 'newer'", []),
+        ("views = 0", [("issues.created", "issues:1", "newer")]),
+    ]:
+        tracker.writer.execute(f"UPDATE issue SET {change} WHERE id = 1".encode())  # noqa: S608
+        tracker.drain()
+        assert [event[:3] for event in tracker.shop.events()] == expected, change
+
+
 def test_null_key_and_unusable_tenant_are_reported_until_they_are_fixed(tracker: Tracker):
     query = "SELECT views, title FROM issue WHERE id > 3"
     tracker.start(query=query, key="views", tenant="title", key_origin=None, sources=[source("issue", "views")])

@@ -131,6 +131,23 @@ def test_login_cannot_make_its_reader_run_as_the_caller(tracker: Tracker, statem
         tracker.owner.execute("ROLLBACK")
 
 
+@pytest.mark.parametrize("role", ["pg_read_all_data", "pg_write_all_data"])
+def test_login_that_could_alter_its_reader_is_rejected(tracker: Tracker, role: str):
+    tracker.start()
+    tracker.writer.execute("DELETE FROM issue WHERE id = 1")
+    # Roles belong to the whole server, so no other test may use this one.
+    login = f"capture_{role}"
+    tracker.admin.execute(f"CREATE ROLE {login} LOGIN IN ROLE capture_owner".encode())
+    tracker.owner = tracker.shop.connect(login)
+    tracker.apply()
+    tracker.admin.execute(f"GRANT {role} TO {login}".encode())
+    assert (tracker.refresh(), role in tracker.status()["error"]) == ("failed", True)
+    with pytest.raises(InsufficientPrivilege, match=role):
+        tracker.apply()
+    tracker.admin.execute(f"REVOKE {role} FROM {login}".encode())
+    assert tracker.sent() == ["deleted 1"]
+
+
 def test_trigger_calls_no_cast_of_the_application(tracker: Tracker):
     tracker.owner.execute("""
         CREATE TYPE color AS ENUM ('red');

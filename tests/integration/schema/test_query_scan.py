@@ -174,6 +174,30 @@ def test_changed_query_with_a_tenant_waits_for_the_operator(tracker: Tracker):
     assert tracker.sent() == ["updated 1", "updated 2"]
 
 
+@pytest.mark.parametrize("is_noticed_first", [False, True])
+def test_truncate_removes_documents_while_a_changed_query_waits(tracker: Tracker, *, is_noticed_first: bool):
+    query = "SELECT id, title FROM issue i WHERE id = 1 OR EXISTS (SELECT FROM issue_label WHERE issue_id = i.id)"
+    tracker.start(tenant="title", query=query)
+    tracker.owner.execute("TRUNCATE issue_label")
+    if is_noticed_first:
+        tracker.refresh()
+    tracker.apply(tenant="title", query=query.replace("title", "title, views") + " OR id = 3")
+    assert (tracker.sent(), work(tracker)) == (["deleted 2"], [])
+    tracker.start_scan("compare", to_all=True)
+    assert tracker.sent() == ["updated 1", "created 3"]
+
+
+def test_corrected_query_with_a_tenant_catches_up_after_a_rename_without_an_operator(tracker: Tracker):
+    tracker.start(tenant="repository")
+    tracker.owner.execute("""
+        ALTER TABLE issue RENAME title TO subject;
+        UPDATE issue SET subject = 'new' WHERE id = 1;
+        DELETE FROM issue WHERE id = 2""")
+    assert tracker.refresh() == "failed"
+    tracker.apply(tenant="repository", query=definition()["query"].replace("i.title", "i.subject AS title"))
+    assert tracker.sent() == ["updated 1", "deleted 2"]
+
+
 def test_changed_links_with_a_tenant_need_no_operator(tracker: Tracker):
     tracker.start(tenant="repository", sources=[source("issue", "id")])
     tracker.writer.execute("UPDATE label SET name = 'defect'")
