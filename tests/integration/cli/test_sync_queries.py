@@ -67,7 +67,7 @@ async def test_a_user_who_could_alter_its_reader_is_told_the_fix(deployment: Dep
     shop.admin.execute("CREATE ROLE capture_auditor LOGIN IN ROLE capture_owner, pg_read_all_data")
     deployment.variables["RELAY_DATABASE_CAPTURE_DSN"] += " user=capture_auditor"
     synced = await deployment.sync(issues())
-    assert (synced.code, "revoke its pg_read_all_data" in synced.err) == (1, True), synced.err
+    assert (synced.code, "revoke its pg_read_all_data" in synced.err) == (5, True), synced.err
     assert stored(shop) == ("none", None)
 
 
