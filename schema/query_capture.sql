@@ -241,10 +241,15 @@ BEGIN
         -- A running scan has compared its earlier batches under the old conditions.
         UPDATE outbox.capture_scan s SET progress = DEFAULT, examined = 0
          WHERE s.capture = name AND s.finished_at IS NULL;
+        -- The comparison that is now held may also stand for changes to rows.
         PERFORM outbox.request_comparison(name, 'prune')
-           FROM outbox.capture_scan s
-          WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NULL
-            AND is_changed AND has_tenant AND NOT earlier.is_held;
+          WHERE is_changed AND has_tenant
+            AND (EXISTS (SELECT FROM outbox.capture_scan s
+                          WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NULL
+                            AND NOT earlier.is_held)
+                 OR EXISTS (SELECT FROM outbox.query_triggers(name, earlier.definition) g
+                              JOIN outbox.query_links(definition) l USING (source)
+                             WHERE g.is_for_rows AND NOT g.is_working));
         PERFORM outbox.request_comparison(name, 'compare');
     END IF;
     PERFORM outbox.replace_note_functions(name, definition);

@@ -187,6 +187,13 @@ def test_truncate_removes_documents_while_a_changed_query_waits(tracker: Tracker
     assert tracker.sent() == ["updated 1", "created 3"]
 
 
+def test_lost_triggers_do_not_hold_back_deletes_if_the_query_changes_too(tracker: Tracker):
+    tracker.start(tenant="repository")
+    tracker.owner.execute("ALTER TABLE issue DISABLE TRIGGER USER; DELETE FROM issue WHERE id = 2")
+    tracker.apply(tenant="repository", query=CHANGED_QUERY)
+    assert tracker.sent() == ["deleted 2"]
+
+
 def test_corrected_query_with_a_tenant_catches_up_after_a_rename_without_an_operator(tracker: Tracker):
     tracker.start(tenant="repository")
     tracker.owner.execute("""
