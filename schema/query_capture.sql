@@ -14,6 +14,7 @@
 --   query, key, tenant, as_text   as in the configuration
 --   search_path   the setting of the session that applied the capture
 --   key_origin    [schema, table, column] that the key is selected from, or null
+--   code_digest   a hash of the views and functions that the query uses, or null
 --   sources       [{"schema", "table", "links": [{"column", "to"}]}]; `to` is the [schema, table, column] that the
 --                 column equals, or null if the column contains the document's key
 --   ignored       [[schema, table]]
@@ -236,8 +237,8 @@ BEGIN
         INSERT INTO outbox.capture_scan (capture, kind)
         VALUES (name, CASE WHEN has_tenant THEN 'record' ELSE 'compare' END);
     ELSIF earlier.definition - 'removed_columns' <> definition - 'removed_columns'
-          OR EXISTS (SELECT FROM outbox.query_triggers(name, definition) g
-                      WHERE g.is_for_rows AND NOT g.is_working) THEN
+          -- This includes a new partition, whose TRUNCATE has had no trigger.
+          OR EXISTS (SELECT FROM outbox.query_triggers(name, definition) g WHERE NOT g.is_working) THEN
         -- A running scan has compared its earlier batches under the old conditions.
         UPDATE outbox.capture_scan s SET progress = DEFAULT, examined = 0
          WHERE s.capture = name AND s.finished_at IS NULL;

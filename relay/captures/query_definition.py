@@ -27,6 +27,7 @@ def to_json(definition: QueryDefinition) -> dict[str, object]:
         "search_path": shape.search_path,
         "key_origin": _write_column(shape.key_origin),
         "columns": list(shape.columns.items()),
+        "code_digest": shape.code_digest,
         "removed_columns": definition.removed_columns,
     }
 
@@ -43,7 +44,12 @@ def from_json(topic: str, stored: Mapping[str, Any]) -> QueryDefinition:
     ignored = tuple(TableName(*each) for each in stored.get("ignored") or ())
     return QueryDefinition(
         DeclaredQuery(topic, stored["query"], stored["key"], sources, stored.get("tenant"), as_text, ignored),
-        QueryShape(stored["search_path"], dict(stored.get("columns", ())), _read_column(stored.get("key_origin"))),
+        QueryShape(
+            stored["search_path"],
+            dict(stored.get("columns", ())),
+            _read_column(stored.get("key_origin")),
+            stored.get("code_digest"),
+        ),
         tuple(stored.get("removed_columns", ())),
     )
 

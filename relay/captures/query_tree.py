@@ -17,6 +17,8 @@ _TOKEN = re.compile(r"[{}()]|(?:\\.|[^ \n\t{}()\\])+", re.DOTALL)
 _FUNCTION_FIELDS = (":funcid", ":opfuncid", ":aggfnoid", ":winfnoid", ":tsmhandler")
 # The first values of SQLValueFunctionOp are CURRENT_DATE, CURRENT_TIMESTAMP, LOCALTIME and their variants.
 _LAST_CLOCK_OP = 8
+# The values of CoercionForm for an explicit and an implicit cast.
+_CAST_FORMATS = ("1", "2")
 #: The number under which `Term` refers to the columns of the query's result.
 RESULT = 0
 
@@ -44,6 +46,8 @@ class QueryTree:
         self._partitions = defaultdict[int, list[set[Term | None]]](list)
         self.reads: list[Read] = []
         self.functions: set[int] = set()
+        #: The columns that are the result of an operator or a function.
+        self.computed: set[Term] = set()
         self.reads_clock = self.locks_rows = False
         [query] = _parse(tree)
         self.is_limited = query[":limitCount"] is not None
@@ -108,6 +112,8 @@ class QueryTree:
 
     def _copy(self, expressions: Sequence[_Node | None], number: int, scopes: Sequence[_Scope]) -> None:
         for position, expression in enumerate(expressions, 1):
+            if expression and _strip_casts(expression)["type"] in ("OPEXPR", "FUNCEXPR"):
+                self.computed.add((number, position))
             self._copied_from[number, position] = term = _term(expression, scopes)
             self._join((number, position), term)
 
@@ -129,12 +135,16 @@ def _partitions(query: _Node) -> Iterator[list[_Node]]:
 
 
 def _term(node: _Node | None, scopes: Sequence[_Scope]) -> Term | None:
-    """Returns the column that an expression consists of, apart from a cast between types such as varchar and text."""
-    if node and node["type"] == "RELABELTYPE":
-        return _term(node[":arg"], scopes)
-    if not node or node["type"] != "VAR":
+    """Returns the column that an expression consists of, apart from casts."""
+    if not node or (node := _strip_casts(node))["type"] != "VAR":
         return None
     return scopes[int(node[":varlevelsup"])].numbers[int(node[":varno"]) - 1], int(node[":varattno"])
+
+
+def _strip_casts(node: _Node) -> _Node:
+    if node["type"] in ("RELABELTYPE", "COERCEVIAIO", "COERCETODOMAIN", "COLLATEEXPR"):
+        return _strip_casts(node[":arg"])
+    return _strip_casts(node[":args"][0]) if node.get(":funcformat") in _CAST_FORMATS else node
 
 
 def _nodes(root: object) -> Iterator[_Node]:

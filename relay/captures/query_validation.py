@@ -2,12 +2,13 @@
 
 import itertools
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from relay.captures.query_tree import RESULT, QueryTree, Read
-from relay.model.captures import DeclaredQuery, Link, QueryShape
+from relay.captures.query_links import LinkChecker, SourceRead
+from relay.captures.query_tree import RESULT, QueryTree
+from relay.model.captures import DeclaredQuery, QueryShape
 from relay.text.messages import Advice
 from relay.text.sql_tokens import find_tokens
 from relay.text.table_names import ColumnName, TableName
@@ -66,6 +67,7 @@ class ParsedQuery:
     tree: str
     text: str
     search_path: str
+    code_digest: str | None
     columns: Sequence[tuple[str, str | None]]
     relations: Mapping[int, Relation]
     functions: Mapping[int, Function]
@@ -83,8 +85,8 @@ class Validation:
 def validate_query(declared: DeclaredQuery, parsed: ParsedQuery) -> Validation:
     """Checks a query against its declaration."""
     checker = _Checker(declared, parsed)
-    shape = QueryShape(parsed.search_path, dict(parsed.columns), checker.find_key_origin())
-    errors = [*checker.check_columns(), *checker.check_tables(), *checker.check_determinism()]
+    shape = QueryShape(parsed.search_path, dict(parsed.columns), checker.find_key_origin(), parsed.code_digest)
+    errors = [*checker.check_columns(), *checker.check_tables(), *checker.check_links(), *checker.check_determinism()]
     return Validation(shape, list(dict.fromkeys(errors)), [] if errors else [*checker.find_warnings()])
 
 
@@ -102,6 +104,7 @@ class _Checker:
         self._names = [name for name, _ in parsed.columns]
         key = self._names.index(declared.key) + 1 if declared.key in self._names else 0
         self._key = RESULT, key
+        self._links = LinkChecker(declared, self._tree, self._key, list(self._list_source_reads()))
 
     def find_key_origin(self) -> ColumnName | None:
         """Returns a source column that contains every key. A UNION or an expression has none."""
@@ -140,6 +143,11 @@ class _Checker:
             for child in relation.children if has_children else ():
                 yield from self._check_table(self._relations[child], has_children=True)
 
+    def check_links(self) -> Iterator[Advice]:
+        if self.find_key_origin() is None:
+            yield from self._links.check_computed_key()
+        yield from self._links.check_joins()
+
     def check_determinism(self) -> Iterator[Advice]:
         # PostgreSQL replaces a literal such as 'today' with a date when it parses the query, unless it is just text.
         has_clock_literal = _count_clock_literals(self._declared.query) > _count_clock_literals(self._parsed.text)
@@ -167,26 +175,13 @@ class _Checker:
         if self._tree.mixes_values(self._key) and not has_self_link:
             cause = "a window function or DISTINCT ON combines rows of several documents, so changes may be missed"
             yield Advice(cause, f"add {self._declared.key} to PARTITION BY or DISTINCT ON")
-        reads = defaultdict[TableName, list[Read]](list)
+        yield from self._links.find_warnings()
+
+    def _list_source_reads(self) -> Iterator[SourceRead]:
         for read in self._tree.reads:
-            if source := self._find_source(self._relations[read.relation]):
-                reads[source].append(read)
-        for table, links in sources.items():
-            unlinked = (each for each in reads[table] if not any(self._follows(each, it, reads) for it in links))
-            if len(reads[table]) > len(links) and any(unlinked):
-                cause = f"the query reads {table} more often than it has links, so some of its changes may be missed"
-                yield Advice(cause, "list a link for each way in which its rows belong to a document")
-
-    def _follows(self, read: Read, link: Link, reads: Mapping[TableName, Sequence[Read]]) -> bool:
-        """Whether the query visibly joins an occurrence of a source in the way that a link describes."""
-        term = self._find_term(read, link.column)
-        if link.to is None:
-            return term in self._tree.equal_to(self._key)
-        others = (each for each in reads[link.to.table] if each != read)
-        return any(self._find_term(each, link.to.name) in self._tree.equal_to(term) for each in others)
-
-    def _find_term(self, read: Read, column: str) -> tuple[int, int]:
-        return read.number, self._relations[read.relation].positions.get(column, 0)
+            relation = self._relations[read.relation]
+            if source := self._find_source(relation):
+                yield SourceRead(source, {name: (read.number, at) for name, at in relation.positions.items()})
 
     def _find_source(self, relation: Relation) -> TableName | None:
         return next((each for each in relation.lineage if each in self._declared.sources), None)

@@ -1,6 +1,6 @@
 """The values that `relay.captures.planning` works with: a request, the facts, and the resulting steps."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, NamedTuple
 
@@ -145,7 +145,20 @@ class Step:
     @property
     def details(self) -> list[str]:
         """Describes the options of a new capture, or the changes to an existing one."""
-        return list(describe_options(self.declared)) if self.declared and not self.before else self.differences
+        details = list(describe_options(self.declared)) if self.declared and not self.before else self.differences
+        return [*details, *self._describe_query_effects()]
+
+    def _describe_query_effects(self) -> Iterator[str]:
+        if self.definition is None:
+            return
+        if not isinstance(self.before, QueryRecord):
+            if self.definition.declared.tenant:
+                yield f"existing documents are sent only by `relay capture snapshot {self.topic}`"
+        elif self.action == "restore":
+            yield "a comparison sends any missed changes"
+        elif not self.differences and self.definition.shape != self.before.definition.shape:
+            is_redefined = self.definition.shape.code_digest != self.before.definition.shape.code_digest
+            yield "a view or function was redefined" if is_redefined else "the query's tables or types have changed"
 
     def blocked(self, kind: ObstacleKind, advice: Advice) -> Step:
         """Returns the step with an obstacle."""

@@ -114,7 +114,9 @@ def _capture_lines(report: CaptureReport, *, dry_run: bool) -> Iterator[str]:
 def _capture_text(outcome: CaptureOutcome, *, dry_run: bool) -> Message:
     verb = f"would {outcome.action}" if dry_run else _PAST_TENSES[outcome.action]
     details = f": {'; '.join(outcome.details)}" if outcome.details else ""
-    missed = "; `relay check` reports any missed changes" if outcome.action == "restore" and not dry_run else ""
+    # The details of a restored query capture say that it catches up.
+    may_have_missed = outcome.action == "restore" and not (dry_run or details)
+    missed = "; `relay check` reports any missed changes" if may_have_missed else ""
     return Message(f"{verb} the capture {outcome.topic} on {outcome.table}{details}", format_message(missed))
 
 

@@ -92,12 +92,13 @@ class QueryShape:
     """What the database has determined about a query.
 
     `columns` maps each column of the result to its JSON type, if known. `key_origin` is the source column that the key
-    is copied from.
+    is copied from. `code_digest` changes if a view or function that the query uses is redefined.
     """
 
     search_path: str
     columns: Mapping[str, str | None]
     key_origin: ColumnName | None
+    code_digest: str | None
 
 
 @dataclass(frozen=True, slots=True)

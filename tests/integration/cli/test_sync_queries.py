@@ -126,6 +126,48 @@ async def test_a_sync_notices_that_an_unchanged_query_reads_another_table(deploy
     assert (synced.code, "reads app.orders" in synced.err) == (5, True)
 
 
+def catch_up(shop: Shop) -> list[str]:
+    """Runs the capture's scans, and removes and returns the topics of its events."""
+    while fetch_value(shop.admin, "SELECT outcome FROM outbox.scan_capture('sales')") == "done":
+        pass
+    return [topic for topic, _ in shop.lanes()]
+
+
+@pytest.mark.parametrize(
+    "redefinition",
+    [
+        "VIEW base AS SELECT id FROM issue WHERE id <> 7",
+        "FUNCTION shown(bigint) RETURNS boolean IMMUTABLE LANGUAGE sql AS 'SELECT false'",
+        "FUNCTION shown(bigint) RETURNS boolean IMMUTABLE RETURN false",
+    ],
+)
+async def test_a_sync_applies_a_redefined_view_or_function(deployment: Deployment, shop: Shop, redefinition: str):
+    shop.owner.execute("""
+        CREATE FUNCTION shown(bigint) RETURNS boolean IMMUTABLE RETURN true;
+        CREATE VIEW base AS SELECT id FROM issue;
+        CREATE VIEW v AS SELECT id FROM base WHERE shown(id)""")
+    await deployment.sync(issues(query="TABLE v"))
+    assert catch_up(shop) == ["sales.created"]
+    assert "unchanged captures: sales" in (await deployment.run("sync")).out
+    shop.owner.execute(f"CREATE OR REPLACE {redefinition}".encode())
+    assert "a view or function was redefined" in (await deployment.run("sync")).out
+    assert catch_up(shop) == ["sales.deleted"]
+
+
+async def test_a_sync_catches_up_with_a_new_partition_that_was_truncated(deployment: Deployment, shop: Shop):
+    shop.owner.execute(PARTITIONED)
+    await deployment.sync(issues(query="SELECT id FROM orders", sources={"app.orders": "id"}))
+    shop.owner.execute("CREATE TABLE later PARTITION OF orders DEFAULT; INSERT INTO later (id) VALUES (-5)")
+    assert catch_up(shop) == ["sales.created"]
+    shop.owner.execute("TRUNCATE later")
+    synced = await deployment.run("sync")
+    assert (catch_up(shop), "a comparison sends any missed changes" in synced.out) == (["sales.deleted"], True)
+
+
+async def test_a_sync_says_that_a_capture_with_a_tenant_needs_a_snapshot(deployment: Deployment):
+    assert "`relay capture snapshot sales`" in (await deployment.sync(issues(tenant="repository"))).out
+
+
 async def test_a_changed_query_waits_for_no_writer(deployment: Deployment, shop: Shop):
     await deployment.sync(issues())
     with shop.writer.transaction():

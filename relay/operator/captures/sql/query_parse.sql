@@ -33,6 +33,24 @@ BEGIN
         SELECT jsonb_build_object(
                    'view', r.ev_class::bigint, 'tree', r.ev_action::text, 'text', pg_get_viewdef(r.ev_class),
                    'search_path', (SELECT coalesce(string_agg(quote_ident(s), ', '), '') FROM unnest(schemas) s),
+                   'code_digest', (
+                       -- Source text survives a restore, unlike the parse trees, which contain OIDs.
+                       WITH RECURSIVE used (class, id) AS (
+                           SELECT 'pg_rewrite'::regclass::oid, r.oid
+                            UNION
+                           SELECT CASE WHEN v.oid IS NULL THEN d.refclassid ELSE v.tableoid END, coalesce(v.oid, d.refobjid)
+                             FROM used u
+                             JOIN pg_depend d ON (d.classid, d.objid) = (u.class, u.id)
+                             LEFT JOIN pg_rewrite v
+                               ON d.refclassid = 'pg_class'::regclass AND v.ev_class = d.refobjid AND v.ev_type = '1'
+                            WHERE v.oid IS NOT NULL OR d.refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass)
+                       )
+                       SELECT encode(sha256(convert_to(string_agg(c.code, ';' ORDER BY c.code COLLATE "C"), 'UTF8')), 'hex')
+                         FROM (SELECT pg_get_viewdef(v.ev_class)
+                                 FROM used u JOIN pg_rewrite v ON (v.tableoid, v.oid) = (u.class, u.id) AND v.oid <> r.oid
+                                UNION ALL
+                               SELECT coalesce(pg_get_function_sqlbody(f.oid), f.prosrc)
+                                 FROM used u JOIN pg_proc f ON (f.tableoid, f.oid) = (u.class, u.id)) AS c (code)),
                    'columns', (SELECT coalesce(jsonb_agg(jsonb_build_array(a.attname, \ir json_kind.sql) ORDER BY a.attnum), '[]')
                                  FROM pg_attribute a
                                  JOIN pg_type t ON t.oid = a.atttypid
