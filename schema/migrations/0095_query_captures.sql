@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      8a1a7b21d6e5
+-- functions:      5dfbcc0c51a3
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
