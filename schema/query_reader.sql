@@ -40,7 +40,8 @@ CREATE FUNCTION outbox.check_query_login(login text) RETURNS void
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF has_schema_privilege(login, 'outbox_query', 'USAGE') AND NOT pg_has_role(login, current_user, 'MEMBER') THEN
+    IF has_schema_privilege(login, to_regnamespace('outbox_query'), 'USAGE')
+       AND NOT pg_has_role(login, current_user, 'MEMBER') THEN
         RAISE EXCEPTION '% can use the schema outbox_query, so it could run code as the owner of the outbox; revoke '
                         'its pg_read_all_data, pg_write_all_data or USAGE on that schema', quote_ident(login)
             USING ERRCODE = 'insufficient_privilege';

@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      5dfbcc0c51a3
+-- functions:      dcc61d6c416b
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,

@@ -151,3 +151,16 @@ def test_visit_backs_off_from_a_broken_capture(tracker, failing_for, expected_s)
     assert tracker.refresh() == "failed"
     tracker.admin.execute("UPDATE outbox.query_capture SET error_since = failed_at - %s::interval", [failing_for])
     assert expected_s / 2 < due_in_s(tracker) <= expected_s
+
+
+async def test_retry_of_a_document_is_work_only_once_it_is_due(tracker):
+    tracker.start()
+    tracker.admin.execute("""
+        UPDATE outbox.capture_document SET digest = '', problem = 'the query times out', timeouts = 1;
+        UPDATE outbox.query_capture SET retry_at = now() + interval '1 h'""")
+    assert due_in_s(tracker) is None
+    tracker.admin.execute("UPDATE outbox.query_capture SET retry_at = now()")
+    assert due_in_s(tracker) == 0
+    async with running(tracker):
+        await eventually(lambda: count_jobs(tracker, "issues.updated") == 2)
+    assert (tracker.problems(), due_in_s(tracker)) == ({}, None)
