@@ -140,6 +140,8 @@ def test_only_the_config_package_reads_the_environment() -> None:
         if file != folder / "cli/name_completion.py"
         # This module reads libpq's own environment variables.
         if file != folder / "database/connection/system_roots.py"
+        # The entry point sets a variable for pydantic, before the config package is imported.
+        if file != folder / "__main__.py"
         if "os.environ" in (text := file.read_text()) or "getenv" in text
     }
     # The demo and local tools set the environment of their child processes, telemetry reads OpenTelemetry's variables,

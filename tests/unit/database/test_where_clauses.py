@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from relay.database.statements import FRAGMENTS, SQL
 from tests.support.repository import ROOT
 
 _WRITE = re.compile(r"\bDELETE\s+FROM\b|\bUPDATE\s+(?:ONLY\s+)?(?!SET\b)\S+(?:\s+AS)?(?:\s+\w+)?\s+SET\b")
@@ -30,7 +31,10 @@ def test_no_statement_function_or_migration_updates_or_deletes_without_where():
     files = [file for folder in _FOLDERS for file in (ROOT / folder).rglob("*.sql")]
 
     assert {"visit_breakers.sql", "history.sql", "delete_jobs.sql"} <= {file.name for file in files}
-    assert [(file.name, write) for file in files for write in writes_without_where(file.read_text())] == []
+    # A fragment's WHERE clause can be in the statement that includes it.
+    texts = [(file.name, file.read_text()) for file in files if file.stem not in FRAGMENTS]
+    texts += [(name, text.decode()) for name, text in SQL.items()]
+    assert [(name, write) for name, text in texts for write in writes_without_where(text)] == []
 
 
 @pytest.mark.parametrize(
