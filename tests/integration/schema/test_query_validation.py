@@ -26,6 +26,7 @@ ALTER TABLE secret ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
 CREATE VIEW public_issue AS SELECT i.* FROM issue i JOIN repository r ON r.id = i.repo_id WHERE NOT r.is_private;
 CREATE VIEW nested AS SELECT id FROM public_issue;
 CREATE VIEW recent AS SELECT id FROM event WHERE at > current_date;
+CREATE VIEW constants AS SELECT id, timestamptz '2020-02-01' a, interval '1 day' b, bytea 'a' c FROM issue;
 CREATE MATERIALIZED VIEW stored AS SELECT id FROM issue;
 CREATE FUNCTION opaque(bigint) RETURNS bigint STABLE LANGUAGE sql AS 'SELECT $1';
 CREATE FUNCTION pure(bigint) RETURNS bigint IMMUTABLE LANGUAGE sql AS 'SELECT $1';
@@ -163,6 +164,14 @@ async def test_customers_never_get_columns_that_are_added_later(owner: Database)
 async def test_the_key_has_an_origin_only_if_one_column_contains_every_key(owner: Database, query: str, origin: str):
     shape = (await validate(owner, query, COMMENTS)).shape
     assert (str(shape.key_origin), shape.columns, shape.search_path) == (origin, {"id": "number"}, "app")
+
+
+async def test_the_shape_does_not_depend_on_the_session(owner: Database, shop_dsn: str):
+    settings = "search_path=app timezone=Asia/Tokyo intervalstyle=sql_standard bytea_output=escape"
+    options = " ".join(f"-c {each}" for each in settings.split())
+    async with Database(make_conninfo(shop_dsn, user="capture_owner", options=options), name="t") as other:
+        first, second = [(await validate(each, "TABLE constants", ISSUE)).shape for each in (owner, other)]
+    assert first == second
 
 
 async def test_a_user_without_temporary_objects_can_validate(owner: Database, shop_dsn: str):

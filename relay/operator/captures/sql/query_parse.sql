@@ -29,7 +29,10 @@ BEGIN
         schemas := pg_catalog.current_schemas(false);
         EXECUTE statement;
         EXECUTE pg_catalog.concat('EXPLAIN TABLE ', view);
+        -- The text of a view, and therefore code_digest, must not depend on the session.
         SET LOCAL search_path = pg_catalog;
+        SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, MDY'; SET LOCAL intervalstyle = 'iso_8601';
+        SET LOCAL extra_float_digits = 1; SET LOCAL bytea_output = 'hex'; SET LOCAL quote_all_identifiers = off;
         SELECT jsonb_build_object(
                    'view', r.ev_class::bigint, 'tree', r.ev_action::text, 'text', pg_get_viewdef(r.ev_class),
                    'search_path', (SELECT coalesce(string_agg(quote_ident(s), ', '), '') FROM unnest(schemas) s),
