@@ -69,6 +69,7 @@ class ParsedQuery:
     search_path: str
     code_digest: str | None
     columns: Sequence[tuple[str, str | None]]
+    structured_columns: Sequence[str]
     relations: Mapping[int, Relation]
     functions: Mapping[int, Function]
 
@@ -118,6 +119,9 @@ class _Checker:
         for name in (declared.key, declared.tenant, *(declared.as_text or ())):
             if name is not None and name not in self._names:
                 yield Advice(f"the query returns no column {name}, only {', '.join(self._names)}", "correct the name")
+        # A key is looked up by its JSON text, which is not the input syntax of these types.
+        if declared.key in self._parsed.structured_columns:
+            yield Advice(f"the key {declared.key} is an array, a row or JSON", "use a column with a single value")
         if declared.tenant is None or not _selects_star(declared.query):
             return
         copied = Counter(relation for relation, _ in set(self._tree.origins))

@@ -105,6 +105,8 @@ MISTAKES = [
     ("SELECT id FROM event", {"app.event_low": "id"}, "error: the query reads app.event,"),
     ("SELECT id FROM stored", ISSUE, "error: the query reads the materialized view app.stored"),
     ("SELECT title FROM issue", ISSUE, "error: the query returns no column id, only title"),
+    ("SELECT ARRAY[id] AS id FROM issue", ISSUE, "error: the key id is an array, a row or JSON"),
+    ("SELECT to_jsonb(title) AS id FROM issue", ISSUE, "error: the key id is an array, a row or JSON"),
     ("SELECT id FROM nested", ISSUE | {"app.repository": "id"},
      "error: the link from app.repository.id does not match the query, which joins app.repository.id with app."),
     ("SELECT id FROM nested", ISSUE | {"app.repository": {"id": "app.issue.views"}}, "error: the link from app.repo"),

@@ -54,6 +54,12 @@ BEGIN
                                 UNION ALL
                                SELECT coalesce(pg_get_function_sqlbody(f.oid), f.prosrc)
                                  FROM used u JOIN pg_proc f ON (f.tableoid, f.oid) = (u.class, u.id)) AS c (code)),
+                   'structured_columns', ARRAY(
+                       SELECT a.attname
+                         FROM pg_attribute a
+                         JOIN pg_type t ON t.oid = a.atttypid
+                        WHERE a.attrelid = r.ev_class
+                          AND (t.typcategory IN ('A', 'C') OR t.typoutput IN ('json_out'::regproc, 'jsonb_out'::regproc))),
                    'columns', (SELECT coalesce(jsonb_agg(jsonb_build_array(a.attname, \ir json_kind.sql) ORDER BY a.attnum), '[]')
                                  FROM pg_attribute a
                                  JOIN pg_type t ON t.oid = a.atttypid
