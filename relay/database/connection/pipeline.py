@@ -7,7 +7,7 @@ docs/design/performance.md for the measured gain.
 
 import hashlib
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from psycopg import AsyncConnection, OperationalError, errors
 from psycopg.abc import Buffer, PQGen
@@ -30,14 +30,8 @@ _AUTO, _BINARY, _FAILED, _END = PyFormat.AUTO, Format.BINARY, ExecStatus.FATAL_E
 
 # The text of a statement and the types of its parameters.
 _Variant = tuple[bytes, tuple[int, ...] | None]
-
-
-class _BoundStatement(NamedTuple):
-    """A statement with its parameters, as libpq takes them."""
-
-    variant: _Variant
-    values: Sequence[Buffer | None]
-    formats: Sequence[Format] | None
+# A statement with the values and formats of its parameters, as libpq takes them.
+_BoundStatement = tuple[_Variant, Sequence[Buffer | None], Sequence[Format] | None]
 
 
 class PipelineExecutor:
@@ -70,7 +64,8 @@ class PipelineExecutor:
 
     async def prepare(self, text: bytes) -> None:
         """Prepares a parameterless statement in its own round trip, so that a pooler cannot reorder the responses."""
-        await self._results(self._prepare_round_trip(self._bind(text, {}).variant))
+        variant, _, _ = self._bind(text, {})
+        await self._results(self._prepare_round_trip(variant))
 
     async def _results(self, round_trip: PQGen[list[PGresult]]) -> list[PGresult]:
         try:
@@ -82,9 +77,11 @@ class PipelineExecutor:
 
     def _bind(self, text: bytes, parameters: Parameters) -> _BoundStatement:
         text, names = number_parameters(text)
+        if not names:
+            return (text, ()), (), ()
         arguments = [parameters[name] if name in parameters else CONSTANT_PARAMETERS[name] for name in names]
         values = self._transformer.dump_sequence(arguments, [_AUTO] * len(names))
-        return _BoundStatement((text, self._transformer.types), values, self._transformer.formats)
+        return (text, self._transformer.types), values, self._transformer.formats
 
     def _round_trip(self, statements: Sequence[_BoundStatement]) -> PQGen[list[PGresult]]:
         self._pgconn.enter_pipeline_mode()
@@ -105,14 +102,15 @@ class PipelineExecutor:
                     del self._names[skipped]
                 self._failures += 1
                 raise errors.error_from_result(result)
-        return [result for position, result in enumerate(results) if position not in prepared]
+        return [result for position, result in enumerate(results) if position not in prepared] if prepared else results
 
     def _send(self, statements: Sequence[_BoundStatement]) -> dict[int, _Variant]:
         """Queues the statements, preparing new ones first.
 
         Returns the newly prepared statements, each keyed by the position of its prepare request in the pipeline.
         """
-        pgconn, prepared = self._pgconn, dict[int, _Variant]()
+        pgconn = self._pgconn
+        prepared: dict[int, _Variant] = {}
         for position, (variant, values, formats) in enumerate(statements):
             (text, types), name = variant, self._names.get(variant)
             if name is None and len(self._names) < self._max_prepared:
@@ -134,7 +132,8 @@ class PipelineExecutor:
 
     def _receive(self) -> PQGen[list[PGresult]]:
         """Flushes queued output and returns all results. Yields the socket events to wait for, as psycopg expects."""
-        pgconn, results = self._pgconn, list[PGresult]()
+        pgconn = self._pgconn
+        results: list[PGresult] = []
         try:
             while pgconn.pipeline_status:
                 if pgconn.is_busy():
