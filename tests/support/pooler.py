@@ -84,7 +84,9 @@ async def leaked_session_state(dsn: str) -> list[list[str]]:
 def _own_settings() -> list[str]:
     """Returns the dotted setting names in the relay's SQL. pg_settings omits custom and unloaded extension settings."""
     text = build_script() + b"".join(SQL.values()).decode()
-    return sorted(set(re.findall(r"(?:set_config\('|current_setting\('|SET LOCAL )(\w+\.\w+)", text)))
+    names = set(re.findall(r"(?:set_config\('|current_setting\('|SET LOCAL )(\w+\.\w+)", text))
+    # The relay only reads this setting, which the test servers define for every session.
+    return sorted(names - {"outbox.trust_relay"})
 
 
 def _wait_until_ready(server: subprocess.Popen[bytes], dsn: str) -> None:
