@@ -8,7 +8,7 @@ in the source's order:
 3. Register the destination, paused. Wait again, because open transactions may not see the registration.
 4. Record the last allocated job id as the cutoff. Every later job of the source is also routed to the destination.
 5. Wait again, until every job up to the cutoff is committed or rolled back.
-6. Copy the source's jobs up to the cutoff. A copy replaces any job that was already routed for the same event.
+6. Copy the source's jobs up to the cutoff, except for events that were already routed to the destination.
 7. Resume the destination.
 
 Every step is idempotent, so running the command again resumes after a crash. The same is true of `abort`, which removes

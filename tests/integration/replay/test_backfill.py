@@ -1,8 +1,8 @@
 """A backfill copies each event to a new destination exactly once and in order, while producers keep inserting."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -99,13 +99,65 @@ async def test_backfill_copies_each_event_once_and_in_order_despite_concurrent_t
     await backfilling.waits_for(late)
     await insert("e", "after the cut")
     await late.commit()
-    assert await task == 8
+    assert await task == 6
     await insert("e", "after the end")
 
     content = await jobs.value(CONTENT, backfilling.name)
     assert content == await jobs.value(CONTENT, "m")
     assert [len(events) for events in content.values()] == [9, 1]
     assert len(await claim(store, backfilling.name)) == 2
+
+
+@asynccontextmanager
+async def after_registration(backfilling: Backfilling, begin: Begin) -> AsyncIterator[Connection]:
+    """Runs a backfill that waits before its cutoff during the block. Yields a producer with an older snapshot."""
+    before = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(before)
+    blind = await begin(IsolationLevel.SERIALIZABLE)
+    await before.commit()
+    await backfilling.waits_for(blind)
+    yield blind
+    await blind.commit()
+    await task
+
+
+async def test_job_inserted_during_a_backfill_keeps_its_id(jobs: Jobs, backfilling: Backfilling, begin: Begin) -> None:
+    await jobs.connection.execute(ENQUEUE, ["e", "past"])
+    async with after_registration(backfilling, begin) as blind:
+        await blind.execute("INSERT INTO outbox.job (topic, entity_key, payload) VALUES ('t', 'e', '0')")
+        ids = [await jobs.value("SELECT outbox.enqueue_ordered('t', %s, '1')", key) for key in ("e", "f", None)]
+    assert await jobs.value("SELECT array_agg(id ORDER BY id) FROM outbox.job WHERE id = ANY (%s)", ids) == ids
+    assert await jobs.value("SELECT count(*) FROM outbox.job WHERE destination = %s", backfilling.name) == 5
+
+
+async def test_topic_of_only_the_new_destination_precedes_the_copy_of_a_newer_job(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin
+) -> None:
+    name = backfilling.name
+    async with after_registration(backfilling, begin) as blind:
+        await jobs.connection.execute("UPDATE outbox.destination SET topics = '{t,u}' WHERE name = %s", [name])
+        await jobs.connection.execute("SELECT outbox.enqueue_ordered('u', 'e', '1')")
+        await jobs.connection.execute("SELECT outbox.enqueue_ordered('t', 'e', '2')")
+        await blind.execute("SELECT outbox.enqueue_ordered('t', 'e', '3')")
+    assert await jobs.value(CONTENT, name) == {"e": ["1", "2", "3"]}
+
+
+async def test_backfill_copies_an_event_whose_idempotency_key_is_repeated_after_the_registration(
+    jobs: Jobs, backfilling: Backfilling, begin: Begin
+) -> None:
+    insert = "INSERT INTO outbox.job (topic, entity_key, idempotency_key, payload) VALUES ('t', 'e', 'k', to_json(%s))"
+    before = await begin()
+    task = asyncio.create_task(backfilling.run())
+    await backfilling.waits_for(before)
+    producer = await begin()
+    await producer.execute(insert, [1])
+    await before.commit()
+    await backfilling.waits_for(producer)
+    await producer.execute(insert, [2])
+    await producer.commit()
+    await task
+    assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1", "2"]}
 
 
 async def test_backfill_keeps_events_with_equal_idempotency_keys_across_batch_boundaries(
@@ -126,7 +178,7 @@ async def test_backfill_keeps_events_with_equal_idempotency_keys_across_batch_bo
     await backfilling.waits_for(producer)
     await producer.execute(insert, [3])
     await producer.commit()
-    assert await task == 2
+    assert await task == 0
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1", "2", "3"]}
 
 
@@ -146,7 +198,7 @@ async def test_job_discarded_at_the_source_during_a_backfill_keeps_its_position(
         " WHERE destination = 'm' AND payload::text = '\"2\"'"
     )
     await blind.commit()
-    assert await task == 3
+    assert await task == 0
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ['"1"', '"2"', '"3"']}
 
 
@@ -162,7 +214,7 @@ async def test_timer_that_fires_during_a_backfill_is_not_duplicated(
     await backfilling.waits_for(blind)
     await jobs.connection.execute("SELECT outbox.fire_due_timers()")
     await blind.commit()
-    assert await task == 1
+    assert await task == 0
     assert await jobs.value(CONTENT, backfilling.name) == {"e": ["1"]}
 
 
