@@ -20,6 +20,7 @@ from relay.database.schema.upgrade import (
     group_by_transaction,
     lock_statements,
     record_statement,
+    reject_older_replicas,
     required_locks,
     statements_before,
     with_correction,
@@ -102,6 +103,8 @@ async def _apply(
         if group[0].name == FINITE_TIMES_MIGRATION:
             await _make_times_finite(worker, owner, report)
         if group[0].transactional:
+            # Waiting for the locks blocks producers, so check first. Only the later check under the locks is final.
+            statements += [check for migration in group for check in reject_older_replicas(migration)]
             statements += lock_statements(files)
             for file in files:
                 statements += [*statements_before(file), text(file)]

@@ -152,13 +152,14 @@ def table_lock_statements(tables: Collection[str], exclusive: Collection[str]) -
 def statements_before(migration: Migration) -> list[bytes]:
     """Returns the statements that check and prepare an existing outbox. They run just before the migration file."""
     return [
-        *_reject_older_replicas(migration),
+        *reject_older_replicas(migration),
         *_keep_dependents(migration),
         *([SQL["unsealed_filters"]] if migration.name == CORRECTIONS_MIGRATION else []),
     ]
 
 
-def _reject_older_replicas(migration: Migration) -> list[bytes]:
+def reject_older_replicas(migration: Migration) -> list[bytes]:
+    """Returns the statement, if any, that fails while a replica is too old for the migration."""
     if migration.oldest_release is None:
         return []
     set_statement = _with_literals(_SET_OLDEST_RELEASE, migration.oldest_release)

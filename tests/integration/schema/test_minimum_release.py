@@ -66,6 +66,15 @@ async def test_migration_is_rejected_while_an_older_replica_uses_the_database(
     assert await value(owner, "SELECT max(version) FROM outbox.migration") == before
 
 
+@pytest.mark.parametrize("before", [89])
+async def test_migration_is_rejected_before_it_waits_for_a_producer(new_database, owner):
+    await owner.execute(VISIT, ["1.21.0", "0 s"])
+    async with owner.transaction():
+        await owner.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '1')")
+        with pytest.raises(SchemaError, match=re.escape("one (1.21.0); stop them")):
+            await migrate(new_database, retry_locks=False)
+
+
 @GUARDS
 async def test_script_is_rejected_while_an_older_replica_uses_the_database(owner, before, release):
     await owner.execute(VISIT, [release, "0 s"])

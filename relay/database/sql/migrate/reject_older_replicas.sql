@@ -2,7 +2,7 @@
 --
 -- A replica counts until its heartbeat expires or, if it lets the database sleep, until it has missed two visits.
 --
--- locks   none of its own. The caller has locked outbox.replica, so that no replica can join after this check.
+-- locks   none of its own. For the final check, the caller has locked outbox.replica, so that no replica can join.
 DO $$
 DECLARE
     oldest text := pg_catalog.current_setting('outbox.oldest_release');
