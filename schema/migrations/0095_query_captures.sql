@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      dcc61d6c416b
+-- functions:      bc6f5a627d80
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,
