@@ -259,7 +259,7 @@ async def test_status_of_an_empty_outbox_suggests_sync(relay: Relay) -> None:
     assert status == {
         "cap": 2_000, "destinations": [], "lanes": [], "unrouted": 0, "replicas": [], "vacuum_holder": None,
         "endpoints_enabled": False, "endpoints": None, "asleep": None, "counted_at": None, "unrouted_more": False,
-        "next_timer_at": None, "count_age_s": None,
+        "next_timer_at": None, "count_age_s": None, "capture_lag_s": {},
     }  # fmt: skip
 
 
