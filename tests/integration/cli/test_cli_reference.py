@@ -37,7 +37,9 @@ def test_exactly_the_commands_in_the_table_for_sending_a_job_again_link_to_it() 
     linked = {
         path
         for path, command in (commands(main.main) | {"relay replay": main.main.commands["replay"]}).items()
-        if "docs/operate/README.md#send-a-job-again" in command.get_help(click.Context(command))
+        # A command caches its help option, so the context needs the real settings.
+        if "docs/operate/README.md#send-a-job-again"
+        in command.get_help(click.Context(command, **main.context_settings))
     }
     assert linked == listed
 

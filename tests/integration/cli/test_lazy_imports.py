@@ -103,5 +103,6 @@ async def test_help_lists_the_common_commands_first(run_relay: Relay) -> None:
 
 def test_help_does_not_truncate_command_summaries() -> None:
     for group in (main, *(each for each in main.commands.values() if isinstance(each, click.Group))):
-        _usage, *lines = group.get_help(click.Context(group, terminal_width=60)).partition("Options:")[1:]
+        context = click.Context(group, terminal_width=60, **main.context_settings)
+        _usage, *lines = group.get_help(context).partition("Options:")[1:]
         assert not [line for line in "".join(lines).splitlines() if line.endswith("...")]
