@@ -39,7 +39,7 @@ def test_exactly_the_commands_in_the_table_for_sending_a_job_again_link_to_it() 
         for path, command in (commands(main.main) | {"relay replay": main.main.commands["replay"]}).items()
         # A command caches its help option, so the context needs the real settings.
         if "docs/operate/README.md#send-a-job-again"
-        in command.get_help(click.Context(command, **main.context_settings))
+        in command.get_help(click.Context(command, **main.main.context_settings))
     }
     assert linked == listed
 
