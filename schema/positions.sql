@@ -357,29 +357,6 @@ BEGIN
                          LIMIT 1) k
                   WHERE m.entity_hash BETWEEN hashtextextended(entity_key, 0) AND hashtextextended(entity_key, 0)
                     AND m.position > greatest(after_id, sent_id) AND (k.is_sent OR k.holds_lane)
-                    -- A redrive or `relay route` calls this function for every batch. The moved jobs that it has not
-                    -- reached yet usually have higher ids than the sent and waiting ones, and so need no lookup.
-                    AND (m.job_id <= greatest(
-                             (SELECT j.id
-                                FROM outbox.job j
-                               WHERE j.status IN ('done', 'discarded') AND j.entity_key BETWEEN entity_key AND entity_key
-                                 AND j.id >= (SELECT outbox.lowest_id(entity_key, greatest(after_id, sent_id)))
-                                 AND (j.destination = destination AND j.relay_sequence > after_id) IS TRUE
-                               ORDER BY j.entity_key DESC, j.id DESC
-                               LIMIT 1),
-                             (SELECT j.id
-                                FROM outbox.job j
-                               WHERE j.status = 'running' AND j.destination = destination AND j.entity_key = entity_key),
-                             (SELECT max(d.job_id) FROM outbox.delivery d))
-                         OR m.position > coalesce(waiting_id, 0) AND m.job_id <= (
-                             SELECT j.id
-                               FROM outbox.job j
-                              WHERE j.holds_lane AND j.destination = destination
-                                AND j.entity_key BETWEEN entity_key AND entity_key
-                                AND j.id >= (SELECT outbox.lowest_id(entity_key, greatest(after_id, waiting_id)))
-                                AND (j.relay_sequence > after_id) IS TRUE
-                              ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
-                              LIMIT 1))
                   ORDER BY m.entity_hash DESC, m.position DESC
     LOOP
         waiting_id := greatest(waiting_id, CASE WHEN moved.holds_lane THEN moved.position END);

@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      bc6f5a627d80
+-- functions:      63862b28dd9d
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,

@@ -12,17 +12,12 @@ from tests.support.engine.plan import Mode, Planner, Statistics, buffers
 pytestmark = pytest.mark.slow
 
 JOBS = 3_000
-DEAD_JOBS = 1_000
 # The entity `other` moves last, so a scan of changed_position in the wrong index would have to pass its jobs.
 _FILL = f"""
 INSERT INTO outbox.destination (name) VALUES ('a');
 INSERT INTO outbox.job (destination, entity_key, topic, payload)
 SELECT 'a', e, 't', '1' FROM unnest('{{hot,other}}'::text[]) AS e, generate_series(1, {JOBS}) ORDER BY e;
-UPDATE outbox.job SET relay_sequence = id + 2 * {JOBS} WHERE true;
-INSERT INTO outbox.job (destination, entity_key, topic, payload, status, holds_lane, finished_at, relay_sequence)
-SELECT 'a', 'dead', 't', '1', 'dead', false, now(), currval('outbox.job_id_seq') + 4 * {JOBS}
-  FROM generate_series(1, {DEAD_JOBS});
-INSERT INTO outbox.job (destination, entity_key, topic, payload) VALUES ('a', 'dead', 't', '1')
+UPDATE outbox.job SET relay_sequence = id + 2 * {JOBS} WHERE true
 """  # noqa: S608
 
 
@@ -63,12 +58,3 @@ def test_statement_does_not_read_the_moved_jobs_once_per_job(planner, name, max_
         with planner.use_statistics(statistics):
             cost = [buffers(planner.explain(name, parameters, mode, analyze=True)) for _ in range(2)][-1]
         assert cost <= max_buffers, statistics
-
-
-@pytest.mark.parametrize("statistics", get_args(Statistics))
-def test_check_for_newer_jobs_does_not_look_up_the_moved_dead_letters(planner, statistics):
-    """A bulk redrive runs this check for every batch. The job that overtook the dead letters is waiting."""
-    explain = "EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) SELECT * FROM outbox.newest_jobs('a', 'dead', 0)"
-    with planner.use_statistics(statistics):
-        [[[explained]]] = [planner.fetch(explain) for _ in range(2)][-1]
-    assert buffers(explained["Plan"]) <= DEAD_JOBS // 2
