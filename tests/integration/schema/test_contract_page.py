@@ -33,6 +33,8 @@ async def test_documented_error_matches_the_error_that_postgresql_raises(produce
     assert (refused.value.diag.message_primary, refused.value.sqlstate) == (expected, sqlstate)
 
 
-def test_contract_page_mentions_every_job_status() -> None:
+def test_page_that_the_contract_links_to_mentions_every_job_status() -> None:
     [rule] = re.findall(r"(.*)\s+THEN 'job_status_is_known'", (ROOT / "schema" / "job.sql").read_text())
-    assert set(re.findall(r"'(\w+)'", rule)) <= set(re.findall(r"`(\w+)`", TEXT))
+    assert "../concepts.md#job-statuses-and-lifecycle" in TEXT
+    concepts = (ROOT / "docs" / "concepts.md").read_text()
+    assert set(re.findall(r"'(\w+)'", rule)) <= set(re.findall(r"`(\w+)`", concepts))
