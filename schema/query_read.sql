@@ -68,7 +68,7 @@ EXCEPTION WHEN data_exception THEN
     ELSIF half = 0 THEN
         RETURN '{}';
     END IF;
-    RETURN outbox.convert_query_values(definition, relation, column_name, texts[:half])
+    RETURN outbox.convert_query_values(definition, relation, column_name, texts[1:half])
            || outbox.convert_query_values(definition, relation, column_name, texts[half + 1:]);
 END
 $$;

@@ -72,7 +72,7 @@ BEGIN
         UPDATE outbox.query_capture c SET retry_at = least(c.retry_at, clock_timestamp() + interval '30 s')
          WHERE c.name = capture.name;
     ELSIF failure IS NOT NULL AND half > 0 THEN
-        events := outbox.send_documents(capture, keys[:half], scan, resend_recorded, false);
+        events := outbox.send_documents(capture, keys[1:half], scan, resend_recorded, false);
         RETURN events + outbox.send_documents(capture, keys[half + 1:], scan, resend_recorded, false);
     END IF;
 
@@ -328,7 +328,7 @@ BEGIN
             SELECT name, '', unnest(keys[own.batch_size + 1:]), taken.oldest_at;
             attempted := greatest(attempted, cardinality(keys));
             -- The first scan may have recorded the change that an older note stands for.
-            jobs := outbox.send_documents(own, keys[:own.batch_size], NULL,
+            jobs := outbox.send_documents(own, keys[1:own.batch_size], NULL,
                                           taken.oldest_at <= own.recorded_until IS TRUE, own.batch_size = 1);
         END IF;
         outcome := 'done';

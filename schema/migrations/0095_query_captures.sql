@@ -4,7 +4,7 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      63862b28dd9d
+-- functions:      6868708d6f1a
 
 CREATE TABLE outbox.query_capture (
     name           text    NOT NULL,

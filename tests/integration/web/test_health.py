@@ -57,6 +57,7 @@ LOOPS = (
     "retain",
     "replay",
     "timers",
+    "captures",
     "sample",
     "registry",
     "reload",
