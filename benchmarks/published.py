@@ -30,6 +30,7 @@ PUBLISHED: dict[str, Sequence[str]] = {
     "tracing": ("--only", "backlog"),
     "insert": (),
     "capture": _SHORT,
+    "query": (),
     "commits": _SHORT,
     "tenants": _SHORT,
     "databases": _SHORT,
