@@ -41,6 +41,7 @@ async def run(installation):
     return json.loads(done.output)
 
 
+@pytest.mark.timed  # the run must become idle within the 0.95 s between two retries
 @pytest.mark.usefixtures("shop")
 async def test_until_idle_run_does_not_wait_for_early_retries_that_become_due_one_after_another(
     installation, connection, receiver
