@@ -1,0 +1,7 @@
+-- Lets query captures follow changes to their sources' definitions.
+--
+-- why:            replacing a column or detaching a partition fires no trigger, and left documents stale
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
+-- old replicas:   may run
+-- transaction:    one
+-- functions:      6868708d6f1a
