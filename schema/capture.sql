@@ -468,14 +468,7 @@ BEGIN
         IF starts_with(topic || '.', 'relay.') THEN
             RAISE EXCEPTION 'a capture cannot write the relay''s events' USING ERRCODE = 'insufficient_privilege';
         END IF;
-        -- Everybody can change the setting, so it counts only for the owner. The role is the session's, since a cascade
-        -- runs as the owner for everybody.
-        IF EXISTS (SELECT
-                     FROM pg_class c
-                    WHERE c.oid = captured
-                      AND pg_current_xact_id() || ':' || c.oid
-                          = ANY (string_to_array(current_setting('outbox.skip_capture', true), ' '))
-                      AND pg_has_role(coalesce(nullif(current_setting('role'), 'none'), session_user), c.relowner, 'USAGE')) THEN
+        IF outbox.is_capture_skipped(captured) THEN
             RETURN 'skip';
         END IF;
 
@@ -541,14 +534,9 @@ BEGIN
                           AND t.tgargs = convert_to(TG_ARGV[0], 'UTF8') || decode('00', 'hex')) THEN
             own_topic := TG_ARGV[0];
         END IF;
-        -- The tests for a replaced table and for outbox.skip_capture are the same as in outbox_capture.judge.
-        IF own_topic IS NULL OR outbox.capture_successor(captured) <> ALL (tables) OR EXISTS (
-            SELECT
-              FROM pg_class c
-             WHERE c.oid = captured
-               AND pg_current_xact_id() || ':' || c.oid
-                   = ANY (string_to_array(current_setting('outbox.skip_capture', true), ' '))
-               AND pg_has_role(coalesce(nullif(current_setting('role'), 'none'), session_user), c.relowner, 'USAGE')) THEN
+        -- The test for a replaced table is the same as in outbox_capture.judge.
+        IF own_topic IS NULL OR outbox.capture_successor(captured) <> ALL (tables)
+           OR outbox.is_capture_skipped(captured) THEN
             RETURN NULL;
         END IF;
 
@@ -1055,16 +1043,19 @@ COMMENT ON FUNCTION outbox.stop_capture IS 'Removes the triggers of outbox.captu
 
 -- Suppresses a captured table's events for the rest of the transaction, through the setting outbox.skip_capture. The
 -- value includes the transaction id, so it cannot affect later transactions even if it is set for the whole session.
--- Anyone can change the setting, so outbox_capture.judge repeats the ownership check.
+-- For the sources of query captures, see query_skip.sql.
 CREATE FUNCTION outbox.skip_capture(tbl regclass) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF outbox.capture_definition(tbl) IS NULL THEN
+    IF outbox.capture_definition(tbl) IS NULL
+       AND NOT EXISTS (SELECT
+                         FROM pg_trigger t
+                        WHERE t.tgrelid = tbl AND t.tgparentid = 0 AND t.tgname ~ '^outbox_note_[0-9a-f_]+$') THEN
         RAISE EXCEPTION '% is not captured', tbl
             USING ERRCODE = 'undefined_object', HINT = 'outbox.captures() lists the captured tables.';
-    -- The same test as in outbox_capture.write.
+    -- The same test as in outbox.is_capture_skipped.
     ELSIF NOT pg_has_role(coalesce(nullif(current_setting('role'), 'none'), session_user),
                           (SELECT c.relowner FROM pg_class c WHERE c.oid = tbl), 'USAGE') THEN
         RAISE EXCEPTION 'must be owner of table %', tbl USING ERRCODE = 'insufficient_privilege';
@@ -1075,6 +1066,23 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox.skip_capture IS 'Lets the rest of this transaction change a captured table without events.';
+
+-- Returns whether this transaction has called outbox.skip_capture for a table. Anyone can change the setting, so it
+-- counts only for the table's owner. The role is the session's, because a cascade runs as the owner for everybody.
+CREATE FUNCTION outbox.is_capture_skipped(tbl oid) RETURNS boolean
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT
+          FROM pg_class c
+         WHERE c.oid = tbl
+           AND pg_current_xact_id() || ':' || c.oid
+               = ANY (string_to_array(current_setting('outbox.skip_capture', true), ' '))
+           AND pg_has_role(coalesce(nullif(current_setting('role'), 'none'), session_user), c.relowner, 'USAGE'));
+END
+$$;
 
 
 -- Events for existing rows

@@ -5,6 +5,7 @@
 --
 --   query_notes.sql     Triggers note which rows the application has changed.
 --   query_refresh.sql   A replica turns the notes into jobs.
+--   query_skip.sql      Changes after outbox.skip_capture only update the digests.
 --   query_scan.sql      Comparisons and snapshots refresh every document.
 --   query_reader.sql    The query runs with the privileges of the login that applied it.
 --   query_read.sql      The statements that read the application's tables.

@@ -13,11 +13,13 @@ CREATE TABLE outbox.capture_note (
     source      text,
     column_name text,
     value       text,
-    noted_at    timestamptz NOT NULL DEFAULT clock_timestamp()
+    noted_at    timestamptz NOT NULL DEFAULT clock_timestamp(),
+    skipped     text  -- 'INSERT' or 'DELETE' after outbox.skip_capture; see query_skip.sql
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = false);
 
 ALTER TABLE outbox.capture_note REPLICA IDENTITY FULL;
 CREATE INDEX capture_note_age ON outbox.capture_note (capture, noted_at);
+CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
 
 COMMENT ON TABLE outbox.capture_note IS 'The row changes that each query capture has not handled yet.';
 
@@ -134,6 +136,12 @@ DECLARE
                 NULL;
             END;
         END;
+        IF current_setting('outbox.skip_capture', true) <> '' THEN
+            IF outbox.note_skipped_change(%1$L, %2$L, columns, %8$L, TG_RELID, TG_OP,
+                                          coalesce(new_values, old_values)) THEN
+                RETURN NULL;
+            END IF;
+        END IF;
         IF old_values IS NULL AND new_values IS NULL THEN
             INSERT INTO outbox.capture_note (capture) VALUES (%1$L);
             RETURN NULL;
@@ -171,7 +179,7 @@ BEGIN
             -- The last statement leaves the columns unqualified, because r.name can also call the function name(r).
             format(template, name, source.name, source.columns, format(printed, 'OLD.'), format(printed, 'NEW.'),
                    format('SELECT ARRAY[%s] FROM (SELECT ($1).*) AS outbox_row WHERE $2', format(printed, '')),
-                   cardinality(source.columns)));
+                   cardinality(source.columns), outbox.query_key_columns(definition, source.name)));
         kept := kept || format('outbox_capture.%I', source.function_name)::regproc;
     END LOOP;
     FOR obsolete IN SELECT f.id FROM outbox.note_functions(name) AS f (id) WHERE f.id <> ALL (kept) LOOP

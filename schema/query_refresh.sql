@@ -132,7 +132,8 @@ BEGIN
            CASE WHEN e.payload IS NULL THEN ''::bytea END, CASE WHEN e.payload IS NULL THEN 'application/json' END
       FROM compared c
      CROSS JOIN LATERAL (VALUES
-           (1, '.deleted', c.old_tenant, NULL, NULL, c.is_removed),
+           (1, '.deleted', c.old_tenant, NULL, NULL,
+            c.is_removed AND (c.all_tenants IS NOT NULL OR NOT outbox.has_skipped_delete(capture.name, c.key))),
            (2, CASE WHEN c.is_new THEN '.created' ELSE '.updated' END, c.tenant, NULL, c.payload, c.is_sent),
            (3, '.created', c.tenant, nullif(scan.destination, ''), c.payload,
             scan.kind = 'snapshot' AND c.is_usable AND NOT (c.is_new AND is_subscribed))
@@ -299,8 +300,9 @@ BEGIN
             )
             SELECT count(*) AS notes, min(n.noted_at) AS oldest_at,
                    jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value))
-                       FILTER (WHERE l.source IS NOT NULL) AS changes,
-                   array_agg(n.value) FILTER (WHERE n.source = '') AS keys,
+                       FILTER (WHERE l.source IS NOT NULL AND n.skipped IS NULL) AS changes,
+                   array_agg(n.value) FILTER (WHERE n.source = '' AND n.skipped IS NULL) AS keys,
+                   array_agg(ROW(n.*)::outbox.capture_note) FILTER (WHERE n.skipped IS NOT NULL) AS skipped,
                    bool_or(l.source IS NULL AND n.source IS DISTINCT FROM '') AS needs_comparison
               INTO taken
               FROM note n
@@ -310,6 +312,8 @@ BEGIN
             IF attempted = 0 THEN
                 outcome := 'idle';
                 RETURN;
+            ELSIF taken.skipped IS NOT NULL THEN
+                PERFORM outbox.handle_skipped_notes(own, taken.skipped);
             END IF;
 
             -- A comparison also stands in for links that cannot be followed, as when a row affects too many documents.

@@ -205,7 +205,9 @@ BEGIN
                                                                 ELSE listed.result -> 'keys' END) AS k (key)
                            WHERE NOT EXISTS (SELECT
                                                FROM outbox.capture_document d
-                                              WHERE d.capture = name AND d.id = outbox.document_id(k.key) OFFSET 0));
+                                              WHERE d.capture = name AND d.id = outbox.document_id(k.key)
+                                                -- A skipped insert may have added an empty digest since the first pass.
+                                                AND (d.digest <> '' OR d.problem IS NOT NULL) OFFSET 0));
         END IF;
         IF keys <> '{}' THEN
             jobs := outbox.send_documents(own, keys, scan, false, scan.batch_size = 1);

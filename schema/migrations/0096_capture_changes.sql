@@ -1,7 +1,24 @@
 -- Lets query captures follow changes to their sources' definitions.
 --
 -- why:            replacing a column or detaching a partition fires no trigger, and left documents stale
--- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, briefly
+-- locks:          ACCESS EXCLUSIVE on outbox.capture_note, and SHARE ROW EXCLUSIVE on outbox.job and outbox.replica,
+--                 briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      6868708d6f1a
+-- functions:      44e4a80a3f25
+
+ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
+CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
+
+CREATE FUNCTION outbox.is_capture_skipped(tbl oid) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.query_key_columns(definition jsonb, source text) RETURNS text[] LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.note_skipped_change(
+    name text, source text, columns text[], key_columns text[], tbl oid, operation text, texts text[]
+) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.has_skipped_delete(name text, key text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.handle_skipped_notes(own outbox.query_capture, notes outbox.capture_note[]) RETURNS void
+    LANGUAGE plpgsql AS 'BEGIN END';
+REVOKE EXECUTE ON FUNCTION
+    outbox.is_capture_skipped, outbox.query_key_columns, outbox.note_skipped_change, outbox.has_skipped_delete,
+    outbox.handle_skipped_notes
+  FROM PUBLIC;

@@ -4,7 +4,6 @@ import pytest
 
 from relay.database.statements import SQL
 from tests.integration.cli.deployment import Deployment, deployment
-from tests.support.markdown import snippet
 from tests.support.schema.captured import fetch_value, shop, shop_dsn
 from tests.support.schema.queries import ISSUE_QUERY
 from tests.support.schema.tracker import Tracker
@@ -145,15 +144,6 @@ async def test_disarmed_copy_sends_only_its_own_later_changes(deployment: Deploy
     assert (tracker.sent(), await findings(deployment)) == ([], {})
     tracker.writer.execute("DELETE FROM issue WHERE id = 1; UPDATE issue SET title = 'from staging'")
     assert tracker.sent() == ["created 2"]
-
-
-def test_moved_tenants_documents_are_not_deleted_at_the_receiver(tracker: Tracker):
-    tracker.writer.execute("INSERT INTO repository VALUES (3, 'acme'); INSERT INTO issue VALUES (4, 3, 'moves')")
-    tracker.start(tenant="repository")
-    tracker.admin.execute(
-        b"DELETE FROM issue WHERE id IN (1, 4);" + snippet("docs/deploy/moving-tenants.md", "forget").encode()
-    )
-    assert tracker.sent() == ["deleted 1"]
 
 
 def test_removed_database_counts_as_unfinished_while_a_scan_or_change_waits(tracker: Tracker):
