@@ -69,6 +69,7 @@ _PARAMETERS = {
     },
     "park": {**_LEASE, "lock_timeout": "1s", "replica": "gone", "detail": "", "blocks": [True]},
     "unpark": {**_UNLISTED, "batch_size": 100},
+    "unlisted_topics": {},
     "unlisted_topic_lock": _UNLISTED,
     "unlisted_topic_delete": _UNLISTED,
     "route_later": {"after": 0, "batch_size": 100},

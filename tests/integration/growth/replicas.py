@@ -27,7 +27,6 @@ LOOPS_NOT_AWAITED = {
     "unpark": "It needs replicas with different topics; rare_statements.py has its statement.",
     "load": "It needs payloads that do not fit in memory; rare_statements.py has its statement.",
     "recheck": "It needs a job that waits for a second, and its statement reads no job table.",
-    "captures": "It needs a query capture, and reads jobs only to count a scan's backlog up to its limit.",
     "renew": "It needs a request that lasts for a third of a lease; rare_statements.py has its statements.",
 }
 #: Long-running commands, which are started as separate processes in the replica cases.
@@ -55,6 +54,7 @@ INSERT INTO outbox.erasure VALUES ('gone', now(), '{}');
 _RETRY_ONE = """
 UPDATE outbox.job SET run_at = now() - interval '1 day' WHERE destination = 'billing' AND entity_key = 'retry-0000001'
 """
+_SALES = "CREATE TABLE public.sale AS SELECT 1 AS id; ALTER TABLE public.sale ADD PRIMARY KEY (id)"
 _LOW_CONCURRENCY = {"max_in_flight": 4}
 
 
@@ -219,6 +219,15 @@ def _with_a_deleted_endpoint(outbox: Outbox) -> list[Execution]:
         return replica.first("endpoint_waiting")
 
 
+def _with_a_query_capture(outbox: Outbox) -> list[Execution]:
+    outbox.connection.execute(_SALES)
+    sales = {"query": "SELECT id FROM public.sale", "key": "id", "sources": {"public.sale": "id"}}
+    billing = {"topics": ["order.*", "sales.*"]}
+    with _replica(outbox, {"billing": billing}, down="billing down", captures={"sales": sales}) as replica:
+        replica.start()
+        return replica.first("capture_poll capture_batch")
+
+
 def _until_idle(outbox: Outbox) -> list[Execution]:
     with _replica(outbox, down="billing down") as replica:
         run_command(outbox.installation, "endpoint pause {down}".format_map(outbox.names))
@@ -235,6 +244,7 @@ _SCRIPTS = {
     "with retention": _with_retention,
     "with a replay": _with_a_replay,
     "with a deleted endpoint": _with_a_deleted_endpoint,
+    "with a query capture": _with_a_query_capture,
     "until idle": _until_idle,
 }
 CASES = [Case("replica", "", GrowthLimit.LOOPS, story, script=script) for story, script in _SCRIPTS.items()]

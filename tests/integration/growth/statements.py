@@ -42,13 +42,13 @@ def _on_jobs() -> re.Pattern[str]:
 
 def _paths() -> dict[str, str]:
     pattern = _on_jobs()
-    files = [each for each in _PACKAGE.rglob("*.sql") if pattern.search(_code(each.read_text()))]
-    # Only the fragments of these statements name the tables.
-    for name in ("resend_start", "replay_due", "route_later", "lane_first_jobs"):
-        files += _PACKAGE.rglob(f"{name}.sql")
-    return {
-        each.relative_to(_PACKAGE).with_suffix("").as_posix(): each.stem for each in files if each.stem not in FRAGMENTS
-    }
+    found = {}
+    for file in _PACKAGE.rglob("*.sql"):
+        # The loaded statement includes its fragments, which may be the only part that names a table.
+        text = SQL[file.stem].decode() if file.stem in SQL else file.read_text()
+        if file.stem not in FRAGMENTS and pattern.search(_code(text)):
+            found[file.relative_to(_PACKAGE).with_suffix("").as_posix()] = file.stem
+    return found
 
 
 #: Maps the path of each statement that uses the job tables to the statement's name.
