@@ -58,7 +58,6 @@ CREATE FUNCTION outbox.prepare_capture() RETURNS void
 AS $prepare$
 DECLARE
     holder name;
-    stranger text;
 BEGIN
     -- One definition at a time. The row is updated, so that a transaction whose snapshot misses a definition fails.
     INSERT INTO outbox.mutex (kind, name) VALUES ('capture', '') ON CONFLICT (kind, name) DO UPDATE SET name = '';
@@ -568,13 +567,7 @@ BEGIN
         LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS 'BEGIN RETURN NULL; END';
 
     -- ALTER DEFAULT PRIVILEGES may have opened the schema to others.
-    FOR stranger IN
-        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-          FROM pg_namespace n, aclexplode(n.nspacl) a
-         WHERE n.nspname = 'outbox_capture' AND a.grantee <> n.nspowner
-    LOOP
-        EXECUTE format('REVOKE ALL ON SCHEMA outbox_capture FROM %s CASCADE', stranger);
-    END LOOP;
+    PERFORM outbox.close_schema('outbox_capture');
     GRANT SELECT ON SEQUENCE outbox_capture.last_id TO PUBLIC;
     GRANT EXECUTE ON FUNCTION outbox_capture.read, outbox_capture.write, outbox_capture.never TO PUBLIC;
     REVOKE EXECUTE ON FUNCTION outbox_capture.judge, outbox_capture.definition, outbox_capture.truncated FROM PUBLIC;
@@ -588,6 +581,19 @@ END
 $prepare$;
 
 COMMENT ON FUNCTION outbox.prepare_capture IS 'Creates or renews the schema outbox_capture; outbox.capture calls it.';
+
+-- Revokes the privileges on a schema from everybody but its owner.
+CREATE FUNCTION outbox.close_schema(name text) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    EXECUTE format('REVOKE ALL ON SCHEMA %I FROM %s CASCADE', name,
+                   (SELECT concat_ws(', ', 'PUBLIC', string_agg(a.grantee::regrole::text, ', '))
+                      FROM pg_namespace n, aclexplode(n.nspacl) a
+                     WHERE n.nspname = name AND a.grantee NOT IN (0, n.nspowner)));
+END
+$$;
 
 
 -- Reading capture definitions

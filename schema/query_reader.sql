@@ -7,7 +7,8 @@
 --
 -- A login that changed its reader to SECURITY INVOKER would gain the privileges of the outbox's owner, and could do so
 -- right after any check. Readers are therefore in the schema outbox_query. A login has privileges on that schema only
--- inside the transaction that applies a capture, and the readers are verified before that transaction commits.
+-- inside the transaction that applies a capture, and the readers are verified before that transaction commits. If a role
+-- has lasting access anyway, as through pg_read_all_data, the reader is locked from its check until the call has ended.
 
 -- Returns the qualified name of a capture's reader.
 CREATE FUNCTION outbox.query_reader(name text) RETURNS text
@@ -16,6 +17,20 @@ CREATE FUNCTION outbox.query_reader(name text) RETURNS text
 AS $$
 BEGIN
     RETURN 'outbox_query.read_' || outbox.query_hash(name);
+END
+$$;
+
+-- Returns whether a function has a reader's signature, and cannot run code as its caller. A parameter's default could,
+-- and so could the cast or domain constraint of another result type.
+CREATE FUNCTION outbox.is_query_reader(function oid) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT
+                     FROM pg_proc p
+                    WHERE p.oid = function AND p.prosecdef AND p.prorettype = 'jsonb'::regtype AND NOT p.proretset
+                      AND p.pronargdefaults = 0 AND oidvectortypes(p.proargtypes) = 'jsonb, outbox_capture.event');
 END
 $$;
 
@@ -29,22 +44,38 @@ DECLARE
 BEGIN
     RETURN EXISTS (SELECT
                      FROM pg_proc p
-                    WHERE p.proname = reader AND p.pronamespace = to_regnamespace('outbox_query') AND p.prosecdef
-                      AND pg_get_userbyid(p.proowner) = login AND has_function_privilege(p.oid, 'EXECUTE'));
+                    WHERE p.proname = reader AND p.pronamespace = to_regnamespace('outbox_query')
+                      AND outbox.is_query_reader(p.oid) AND pg_get_userbyid(p.proowner) = login
+                      AND has_function_privilege(p.oid, 'EXECUTE'));
 END
 $$;
 
--- Raises an error if `login` could alter its reader, unless it has the privileges of the outbox's owner anyway.
-CREATE FUNCTION outbox.check_query_login(login text) RETURNS void
-    LANGUAGE plpgsql STABLE
+-- Raises an error unless the reader is usable, and keeps it from being altered until the caller rolls back.
+--
+-- PostgreSQL has no statement that locks a function, but a GRANT updates its row in pg_proc. That leaves a dead row, so
+-- it is done only if some role could alter the reader and does not have the privileges of the outbox's owner anyway.
+CREATE FUNCTION outbox.lock_query_reader(name text, login text) RETURNS void
+    LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
+    SET lock_timeout = '250ms'
 AS $$
+DECLARE
+    readers CONSTANT oid := to_regnamespace('outbox_query');
+    is_usable boolean := outbox.has_query_reader(name, login);
 BEGIN
-    IF has_schema_privilege(login, to_regnamespace('outbox_query'), 'USAGE')
-       AND NOT pg_has_role(login, current_user, 'MEMBER') THEN
-        RAISE EXCEPTION '% can use the schema outbox_query, so it could run code as the owner of the outbox; revoke '
-                        'its pg_read_all_data, pg_write_all_data or USAGE on that schema', quote_ident(login)
-            USING ERRCODE = 'insufficient_privilege';
+    IF is_usable AND EXISTS (SELECT
+                               FROM pg_roles r
+                              WHERE pg_has_role(r.oid, to_regrole(quote_ident(login)), 'MEMBER')
+                                AND has_schema_privilege(r.oid, readers, 'USAGE')
+                                AND NOT pg_has_role(r.oid, current_user, 'MEMBER')) THEN
+        EXECUTE format('GRANT EXECUTE ON FUNCTION %s(jsonb, outbox_capture.event) TO CURRENT_USER',
+                       outbox.query_reader(name));
+        is_usable := outbox.has_query_reader(name, login);
+    END IF;
+    IF NOT is_usable THEN
+        RAISE EXCEPTION 'the function that runs the query is missing or no longer belongs to %; run `relay sync`',
+                        quote_ident(login)
+            USING ERRCODE = 'undefined_function';
     END IF;
 END
 $$;
@@ -101,13 +132,12 @@ BEGIN
                    (SELECT concat_ws(', ', 'PUBLIC', string_agg(a.grantee::regrole::text, ', '))
                       FROM pg_proc p, aclexplode(p.proacl) a
                      WHERE p.oid = reader::regprocedure AND a.grantee NOT IN (0, p.proowner)));
-    EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', reader,
+    EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s WITH GRANT OPTION', reader,
                    (SELECT n.nspowner::regrole FROM pg_namespace n WHERE n.nspname = 'outbox_query'));
 END
 $$;
 
--- Revokes all privileges on outbox_query, and rejects any function that could run code as its caller. That includes a
--- parameter's default, and the cast or domain constraint of another result type.
+-- Revokes all privileges on outbox_query, and rejects any function that could run code as its caller.
 CREATE FUNCTION outbox.close_query_readers() RETURNS trigger
     LANGUAGE plpgsql
     SECURITY DEFINER
@@ -116,19 +146,10 @@ AS $$
 DECLARE
     stranger text;
 BEGIN
-    FOR stranger IN
-        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
-          FROM pg_namespace n, aclexplode(n.nspacl) a
-         WHERE n.nspname = 'outbox_query' AND a.grantee <> n.nspowner
-    LOOP
-        EXECUTE format('REVOKE ALL ON SCHEMA outbox_query FROM %s CASCADE', stranger);
-    END LOOP;
-    PERFORM outbox.check_query_login(NEW.login);
+    PERFORM outbox.close_schema('outbox_query');
     SELECT min(p.oid::regprocedure::text) INTO stranger
       FROM pg_proc p
-     WHERE p.pronamespace = to_regnamespace('outbox_query')
-       AND NOT (p.prosecdef AND p.prorettype = 'jsonb'::regtype AND NOT p.proretset AND p.pronargdefaults = 0
-                AND oidvectortypes(p.proargtypes) = 'jsonb, outbox_capture.event');
+     WHERE p.pronamespace = to_regnamespace('outbox_query') AND NOT outbox.is_query_reader(p.oid);
     IF stranger IS NOT NULL THEN
         RAISE EXCEPTION '% is not the reader of a query capture', stranger
             USING ERRCODE = 'insufficient_privilege', HINT = 'Let the owner of the outbox drop this function.';
@@ -151,14 +172,11 @@ CREATE FUNCTION outbox.call_query_reader(
 AS $$
 DECLARE
     no_keys CONSTANT jsonb := '{"keys": []}';
+    is_locked boolean := false;
 BEGIN
-    IF NOT outbox.has_query_reader(capture.name, capture.login) THEN
-        RAISE EXCEPTION 'the function that runs the query is missing or no longer belongs to %; run `relay sync`',
-                        quote_ident(capture.login)
-            USING ERRCODE = 'undefined_function';
-    END IF;
-    PERFORM outbox.check_query_login(capture.login);
     BEGIN
+        PERFORM outbox.lock_query_reader(capture.name, capture.login);
+        is_locked := true;
         SET LOCAL transaction_read_only = on;
         EXECUTE format('SELECT %s($1, NULL::outbox_capture.event)', outbox.query_reader(capture.name))
            INTO result USING request;
@@ -174,7 +192,7 @@ BEGIN
         WHEN cardinality_violation OR data_exception OR integrity_constraint_violation OR sql_routine_exception
              OR external_routine_exception OR program_limit_exceeded OR plpgsql_error OR assert_failure
              OR SQLSTATE 'XX000' THEN
-            IF request = no_keys THEN
+            IF request = no_keys OR NOT is_locked THEN
                 RAISE;
             END IF;
             PERFORM outbox.call_query_reader(capture, no_keys, false);

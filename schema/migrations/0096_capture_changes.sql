@@ -5,7 +5,7 @@
 --                 briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      44e4a80a3f25
+-- functions:      36b646eaa8d9
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
@@ -22,3 +22,9 @@ REVOKE EXECUTE ON FUNCTION
     outbox.is_capture_skipped, outbox.query_key_columns, outbox.note_skipped_change, outbox.has_skipped_delete,
     outbox.handle_skipped_notes
   FROM PUBLIC;
+
+DROP FUNCTION outbox.check_query_login;
+CREATE FUNCTION outbox.close_schema(name text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.is_query_reader(function oid) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.lock_query_reader(name text, login text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+REVOKE EXECUTE ON FUNCTION outbox.close_schema, outbox.is_query_reader, outbox.lock_query_reader FROM PUBLIC;

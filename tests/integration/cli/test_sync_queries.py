@@ -63,14 +63,6 @@ async def test_a_synced_query_sends_its_documents(deployment: Deployment, shop: 
     assert await deployment.problems() == []
 
 
-async def test_a_user_who_could_alter_its_reader_is_told_the_fix(deployment: Deployment, shop: Shop):
-    shop.admin.execute("CREATE ROLE capture_auditor LOGIN IN ROLE capture_owner, pg_read_all_data")
-    deployment.variables["RELAY_DATABASE_CAPTURE_DSN"] += " user=capture_auditor"
-    synced = await deployment.sync(issues())
-    assert (synced.code, "revoke its pg_read_all_data" in synced.err) == (5, True), synced.err
-    assert stored(shop) == ("none", None)
-
-
 async def test_an_example_runs_only_as_the_user_who_applied_the_query(deployment: Deployment, shop: Shop):
     await deployment.sync(issues())
     refused = await deployment.run("capture", "example", "sales", RELAY_DATABASE_CAPTURE_DSN=shop.dsn)

@@ -131,21 +131,27 @@ def test_login_cannot_make_its_reader_run_as_the_caller(tracker: Tracker, statem
         tracker.owner.execute("ROLLBACK")
 
 
-@pytest.mark.parametrize("role", ["pg_read_all_data", "pg_write_all_data"])
-def test_login_that_could_alter_its_reader_is_rejected(tracker: Tracker, role: str):
+@pytest.mark.parametrize(("role", "login"), [("pg_read_all_data", "owner"), ("pg_write_all_data", "member")])
+def test_role_with_access_to_every_schema_cannot_make_a_reader_run_as_the_caller(
+    tracker: Tracker, role: str, login: str
+):
+    # Roles belong to the whole server, so no other test may use this one.
+    name = f"capture_{role}"
+    tracker.admin.execute(f"CREATE ROLE {name} LOGIN IN ROLE capture_owner, {role}".encode())
+    member = tracker.shop.connect(name)
+    if login == "member":
+        tracker.owner = member
     tracker.start()
     tracker.writer.execute("DELETE FROM issue WHERE id = 1")
-    # Roles belong to the whole server, so no other test may use this one.
-    login = f"capture_{role}"
-    tracker.admin.execute(f"CREATE ROLE {login} LOGIN IN ROLE capture_owner".encode())
-    tracker.owner = tracker.shop.connect(login)
+
+    # This change could commit between the check and the call.
+    member.execute(f"BEGIN; ALTER FUNCTION {reader(tracker)} SECURITY INVOKER".encode())
+    assert (tracker.refresh(), "lock timeout" in tracker.status()["error"]) == ("failed", True)
+    member.execute("COMMIT")
+    assert (tracker.refresh(), "relay sync" in tracker.status()["error"]) == ("failed", True)
     tracker.apply()
-    tracker.admin.execute(f"GRANT {role} TO {login}".encode())
-    assert (tracker.refresh(), role in tracker.status()["error"]) == ("failed", True)
-    with pytest.raises(InsufficientPrivilege, match=role):
-        tracker.apply()
-    tracker.admin.execute(f"REVOKE {role} FROM {login}".encode())
     assert tracker.sent() == ["deleted 1"]
+    tracker.admin.execute(f"REVOKE {role} FROM {name}".encode())
 
 
 def test_trigger_calls_no_cast_of_the_application(tracker: Tracker):
