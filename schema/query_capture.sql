@@ -7,6 +7,7 @@
 --   query_refresh.sql   A replica turns the notes into jobs.
 --   query_skip.sql      Changes after outbox.skip_capture only update the digests.
 --   query_scan.sql      Comparisons and snapshots refresh every document.
+--   query_catalog.sql   A migration that fires no trigger starts a comparison.
 --   query_reader.sql    The query runs with the privileges of the login that applied it.
 --   query_read.sql      The statements that read the application's tables.
 
@@ -38,6 +39,9 @@ CREATE TABLE outbox.query_capture (
     recorded_until timestamptz,
     -- The row of a removed capture stays, so that a replica with an outdated configuration does not recreate it.
     removed_at     timestamptz,
+    -- The latest results of outbox.query_fingerprint and, with a tenant, of outbox.query_code.
+    fingerprint    numeric[],
+    code           jsonb   NOT NULL DEFAULT '{}',
     CONSTRAINT query_capture_pkey PRIMARY KEY (name)
 );
 
@@ -193,10 +197,10 @@ CREATE FUNCTION outbox.store_query_capture(name text, definition jsonb) RETURNS 
 AS $$
 DECLARE
     caller CONSTANT text := coalesce(nullif(current_setting('role'), 'none'), session_user);
-    earlier CONSTANT outbox.query_capture := outbox.lock_own_query_capture(name);
-    -- These parts of a definition do not decide what documents contain.
-    lookups CONSTANT text[] := '{sources,ignored,key_origin,removed_columns}';
-    is_changed CONSTANT boolean := earlier.definition - lookups <> definition - lookups;
+    earlier outbox.query_capture := outbox.lock_own_query_capture(name);
+    -- These parts of a definition do not decide what documents contain, or outbox.follow_migrations has handled them.
+    lookups CONSTANT text[] := '{sources,ignored,key_origin,removed_columns,code_digest}';
+    is_changed boolean := earlier.definition - lookups <> definition - lookups;
     has_tenant CONSTANT boolean := coalesce(definition ->> 'tenant', earlier.definition ->> 'tenant') IS NOT NULL;
     unusable text;
 BEGIN
@@ -224,12 +228,19 @@ BEGIN
             USING ERRCODE = 'feature_not_supported', HINT = 'Make the column STORED, or link another column.';
     END IF;
 
+    IF is_changed AND has_tenant THEN
+        is_changed := NOT outbox.is_rename(earlier, definition);
+    END IF;
+    earlier := outbox.follow_migrations(earlier);
+
     PERFORM outbox.open_query_readers(name, caller);
-    INSERT INTO outbox.query_capture AS c (name, definition, login, recorded_until)
-    VALUES (name, definition, caller, CASE WHEN has_tenant THEN timestamptz 'infinity' END)
+    INSERT INTO outbox.query_capture AS c (name, definition, login, recorded_until, fingerprint, code)
+    VALUES (name, definition, caller, CASE WHEN has_tenant THEN timestamptz 'infinity' END,
+            outbox.query_fingerprint(definition), CASE WHEN has_tenant THEN outbox.query_code(definition) ELSE '{}' END)
         ON CONFLICT ON CONSTRAINT query_capture_pkey DO UPDATE
        SET definition = excluded.definition, login = excluded.login, error = NULL, error_since = NULL, failed_at = NULL,
            batch_size = DEFAULT, is_held = (earlier.is_held OR is_changed AND has_tenant) IS TRUE, removed_at = NULL,
+           fingerprint = excluded.fingerprint, code = excluded.code,
            recorded_until = CASE WHEN c.removed_at IS NULL THEN c.recorded_until ELSE excluded.recorded_until END;
     UPDATE outbox.capture_scan s SET error = NULL, error_since = NULL, failed_at = NULL WHERE s.capture = name;
 
@@ -237,7 +248,7 @@ BEGIN
         DELETE FROM outbox.capture_scan s WHERE s.capture = name;
         INSERT INTO outbox.capture_scan (capture, kind)
         VALUES (name, CASE WHEN has_tenant THEN 'record' ELSE 'compare' END);
-    ELSIF earlier.definition - 'removed_columns' <> definition - 'removed_columns'
+    ELSIF earlier.definition - 'removed_columns' - 'code_digest' <> definition - 'removed_columns' - 'code_digest'
           -- This includes a new partition, whose TRUNCATE has had no trigger.
           OR EXISTS (SELECT FROM outbox.query_triggers(name, definition) g WHERE NOT g.is_working) THEN
         -- A running scan has compared its earlier batches under the old conditions.
@@ -246,9 +257,7 @@ BEGIN
         -- The comparison that is now held may also stand for changes to rows.
         PERFORM outbox.request_comparison(name, 'prune')
           WHERE is_changed AND has_tenant
-            AND (EXISTS (SELECT FROM outbox.capture_scan s
-                          WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NULL
-                            AND NOT earlier.is_held)
+            AND (outbox.is_comparing(name) AND NOT earlier.is_held
                  OR EXISTS (SELECT FROM outbox.query_triggers(name, earlier.definition) g
                               JOIN outbox.query_links(definition) l USING (source)
                              WHERE g.is_for_rows AND NOT g.is_working));

@@ -200,18 +200,8 @@ $$;
 CREATE FUNCTION outbox.read_query(definition jsonb, request jsonb) RETURNS jsonb
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
-    SET lock_timeout = '250ms'
 AS $$
-DECLARE
-    source regclass;
 BEGIN
-    -- A rewritten table looks empty to an older snapshot, and a function locks its tables only after the query began.
-    FOR source IN
-        SELECT DISTINCT t.id FROM outbox.query_links(definition) l, to_regclass(l.source) AS t (id)
-         WHERE request ? 'keys' AND t.id IS NOT NULL
-    LOOP
-        EXECUTE format('LOCK TABLE ONLY %s IN ACCESS SHARE MODE', source);
-    END LOOP;
     IF request ? 'only_tenant' THEN
         definition := definition || jsonb_build_object('query', format(
             'SELECT %s FROM %s q',

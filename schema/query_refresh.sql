@@ -171,7 +171,8 @@ BEGIN
 END
 $$;
 
--- Takes the refresh lock without waiting, and returns the capture's row, or null if the capture is locked or unknown.
+-- Takes the refresh lock without waiting, and handles the migrations since the last batch. Returns the capture's row, or
+-- null if the capture is locked or unknown, or a migration is in progress.
 CREATE FUNCTION outbox.begin_capture_batch(name text) RETURNS outbox.query_capture
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
@@ -191,7 +192,11 @@ BEGIN
       FROM outbox.query_capture c
      WHERE c.name = begin_capture_batch.name AND c.removed_at IS NULL
        FOR UPDATE SKIP LOCKED;
-    RETURN capture;
+    BEGIN
+        RETURN outbox.follow_migrations(capture);
+    EXCEPTION WHEN lock_not_available THEN
+        RETURN NULL;
+    END;
 END
 $$;
 
@@ -335,9 +340,10 @@ BEGIN
             jobs := outbox.send_documents(own, keys[1:own.batch_size], NULL,
                                           taken.oldest_at <= own.recorded_until IS TRUE, own.batch_size = 1);
         END IF;
+        PERFORM outbox.check_no_migration(own);
         outcome := 'done';
     EXCEPTION WHEN OTHERS OR query_canceled THEN
-        SELECT 'failed', SQLERRM, SQLSTATE INTO outcome, failure, state;
+        SELECT 'failed', 0, SQLERRM, SQLSTATE INTO outcome, jobs, failure, state;
     END;
     next_size := outbox.end_capture_batch(state, own.batch_size, attempted);
     IF next_size <> own.batch_size OR coalesce(failure, own.error) IS NOT NULL THEN

@@ -48,6 +48,16 @@ BEGIN
 END
 $$;
 
+CREATE FUNCTION outbox.is_comparing(name text) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM outbox.capture_scan s
+                    WHERE s.capture = name AND s.kind = 'compare' AND s.finished_at IS NULL);
+END
+$$;
+
 -- Starts a scan of the kind 'compare' or 'snapshot', which replicas then run. A running snapshot continues instead, and
 -- the result is then false. `to_all` is the operator's consent to send a changed query's documents to customers.
 --
@@ -112,6 +122,9 @@ $$;
 -- Returns a capture's running scans, and the number of keys that each has `room` for now. Without room, `waits_for` is
 -- the receiver whose backlog is full, '' if there is no receiver, or null if the scan is held or waits for the first
 -- scan.
+--
+-- A snapshot keeps pace with its slowest receiver. A comparison keeps pace with the fastest, because it stands for real
+-- changes: a receiver that is behind collects a job per changed document, as it does for live changes.
 CREATE FUNCTION outbox.running_capture_scans(own outbox.query_capture)
     RETURNS TABLE (kind text, destination text, room integer, waits_for text)
     LANGUAGE plpgsql STABLE ROWS 2
@@ -119,7 +132,7 @@ CREATE FUNCTION outbox.running_capture_scans(own outbox.query_capture)
 AS $$
 DECLARE
     scan outbox.capture_scan;
-    busiest record;
+    backlog record;
     is_recording boolean := false;
 BEGIN
     FOR scan IN
@@ -131,14 +144,16 @@ BEGIN
             room := scan.batch_size;
             is_recording := true;
         ELSIF NOT is_recording AND (kind = 'prune' OR NOT own.is_held) THEN
-            SELECT * INTO busiest
+            SELECT * INTO backlog
               FROM outbox.capture_backlog(ARRAY[own.name || '.created', own.name || '.updated', own.name || '.deleted'],
                                           own.definition ->> 'tenant' IS NOT NULL, nullif(destination, ''), 3,
-                                          scan.max_backlog);
-            IF scan.max_backlog - busiest.waiting >= least(scan.batch_size, (scan.max_backlog + 1) / 2) THEN
-                room := least(scan.batch_size, scan.max_backlog - busiest.waiting);
+                                          scan.max_backlog) b
+             ORDER BY CASE WHEN kind = 'snapshot' THEN -b.waiting ELSE b.waiting END, b.receiver
+             LIMIT 1;
+            IF scan.max_backlog - backlog.waiting >= least(scan.batch_size, (scan.max_backlog + 1) / 2) THEN
+                room := least(scan.batch_size, scan.max_backlog - backlog.waiting);
             ELSE
-                waits_for := coalesce(busiest.receiver, '');
+                waits_for := coalesce(backlog.receiver, '');
             END IF;
         END IF;
         RETURN NEXT;
@@ -222,6 +237,7 @@ BEGIN
         ELSIF next_progress IS NULL AND scan.kind = 'record' THEN
             UPDATE outbox.query_capture c SET recorded_until = clock_timestamp() WHERE c.name = own.name;
         END IF;
+        PERFORM outbox.check_no_migration(own);
         outcome := 'done';
     EXCEPTION WHEN OTHERS OR query_canceled THEN
         SELECT 'failed', 0, SQLERRM, SQLSTATE INTO outcome, jobs, failure, state;

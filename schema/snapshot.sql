@@ -142,9 +142,9 @@ BEGIN
 END
 $$;
 
--- Measures the backlog so that a snapshot can apply backpressure. Returns the snapshot's receiver with the most waiting
--- jobs, and their number, capped at `cap`. Returns no row if the snapshot has no receiver. The count includes jobs of
--- any topic that are due or waiting for a retry, but only at the priority `level`, which the snapshot's jobs have.
+-- Measures the backlog so that a snapshot can apply backpressure. Returns each of the snapshot's receivers, and its
+-- number of waiting jobs, capped at `cap`. The count includes jobs of any topic that are due or waiting for a retry, but
+-- only at the priority `level`, which the snapshot's jobs have.
 --
 -- All endpoints count as a single receiver, 'ep.*'. Their retries are excluded, as are paused and failing endpoints, so
 -- that one customer cannot stall the snapshot for everyone.
@@ -191,13 +191,11 @@ BEGIN
                             ORDER BY j.run_at LIMIT cap) d
                      WHERE e.state = 'active' AND e.fault IS NULL AND e.failing_since IS NULL
                      LIMIT cap) c)
-     WHERE to_endpoints
-     ORDER BY 2 DESC, 1
-     LIMIT 1;
+     WHERE to_endpoints;
 END
 $$;
 
--- Returns outbox.capture_backlog for the snapshot of a captured table, at this session's priority.
+-- Returns the longest outbox.capture_backlog for the snapshot of a captured table, at this session's priority.
 CREATE FUNCTION outbox.snapshot_backlog(tbl regclass, destination text, cap integer)
     RETURNS TABLE (receiver text, waiting bigint)
     LANGUAGE plpgsql STABLE
@@ -208,7 +206,9 @@ BEGIN
     RETURN QUERY
     SELECT * FROM outbox.capture_backlog(ARRAY[outbox.snapshot_topic(tbl) || '.created'],
                                          outbox.capture_definition(tbl) ->> 'tenant' IS NOT NULL, destination,
-                                         outbox.default_priority(), cap);
+                                         outbox.default_priority(), cap)
+     ORDER BY 2 DESC, 1
+     LIMIT 1;
 END
 $$;
 

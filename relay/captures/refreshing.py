@@ -17,6 +17,8 @@ from relay.telemetry import event
 _POLL_S = 0.075
 # The poll interval after `_QUIET_AFTER_S` without work.
 _QUIET_POLL_S, _QUIET_AFTER_S = 0.5, 60.0
+# How often a poll also looks for migrations that have changed documents.
+_CATALOG_POLL_S = 5.0
 # The pause is at least this multiple of the poll's duration, which grows with dead tuples while vacuum is held back.
 _COOLDOWN_FACTOR = 8
 #: The longest delay before a connected replica retries a failed batch.
@@ -60,6 +62,7 @@ class CaptureLoop:
         self._next_batch_s: dict[_Work, float] = {}
         self._logged_errors: dict[_Work, str] = {}
         self._active_s = time.monotonic()
+        self._next_catalog_poll_s = -math.inf
         self._cooldown = Cooldown()
         self._is_stopped = False
 
@@ -70,7 +73,10 @@ class CaptureLoop:
         if not self._has_captures():
             return math.inf
         began_s = time.monotonic()
-        rows = await self._database.fetch("capture_poll", {"max_capture_retry_s": MAX_RETRY_S})
+        if checks_catalog := began_s >= self._next_catalog_poll_s:
+            self._next_catalog_poll_s = began_s + _CATALOG_POLL_S
+        parameters = {"max_capture_retry_s": MAX_RETRY_S, "checks_catalog": checks_catalog}
+        rows = await self._database.fetch("capture_poll", parameters)
         now_s = time.monotonic()
         # The work that has waited longest goes first, so a capture's changes and scans take turns.
         for next_s, work in sorted((self._next_batch_s.get(work, -math.inf), work) for work in map(_Work._make, rows)):

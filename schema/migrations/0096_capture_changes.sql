@@ -3,9 +3,11 @@
 -- why:            replacing a column or detaching a partition fires no trigger, and left documents stale
 -- locks:          ACCESS EXCLUSIVE on outbox.capture_note, and SHARE ROW EXCLUSIVE on outbox.job and outbox.replica,
 --                 briefly
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, and ACCESS EXCLUSIVE on
+--                 outbox.query_capture, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      36b646eaa8d9
+-- functions:      000000000000
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
@@ -28,3 +30,24 @@ CREATE FUNCTION outbox.close_schema(name text) RETURNS void LANGUAGE plpgsql AS 
 CREATE FUNCTION outbox.is_query_reader(function oid) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.lock_query_reader(name text, login text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 REVOKE EXECUTE ON FUNCTION outbox.close_schema, outbox.is_query_reader, outbox.lock_query_reader FROM PUBLIC;
+ALTER TABLE outbox.query_capture ADD COLUMN fingerprint numeric[], ADD COLUMN code jsonb NOT NULL DEFAULT '{}';
+
+CREATE FUNCTION outbox.names_in_sql(code text) RETURNS name[] LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.query_objects(definition jsonb) RETURNS TABLE (class oid, id oid, names name[])
+    LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[] LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.code_version(class oid, id oid) RETURNS text LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.query_code(definition jsonb) RETURNS jsonb LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.follow_migrations(own outbox.query_capture) RETURNS outbox.query_capture
+    LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.check_no_migration(own outbox.query_capture) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.migrated_captures() RETURNS TABLE (name text) LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.is_rename(earlier outbox.query_capture, definition jsonb) RETURNS boolean
+    LANGUAGE plpgsql AS 'BEGIN END';
+CREATE FUNCTION outbox.is_comparing(name text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
+
+REVOKE EXECUTE ON FUNCTION
+    outbox.names_in_sql, outbox.query_objects, outbox.query_fingerprint, outbox.code_version, outbox.query_code,
+    outbox.follow_migrations, outbox.check_no_migration, outbox.migrated_captures, outbox.is_rename, outbox.is_comparing
+  FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox.migrated_captures TO outbox_relay;

@@ -66,6 +66,7 @@ VISIT: Parameters = {
     "until_idle": False,
     "maintenance_every_s": 3_600.0,
     "max_capture_retry_s": 150.0,
+    "checks_catalog": True,
     "findings": None,
     "captures": "[]",
 }

@@ -71,6 +71,7 @@ def test_changed_column_types_need_no_sync_even_in_a_long_lived_session(tracker:
     tracker.writer.execute("INSERT INTO comment (issue_id) VALUES (1), (1); UPDATE comment SET body = 'a'")
     tracker.sent()
     tracker.owner.execute("ALTER TABLE comment ALTER issue_id TYPE numeric(9, 2); ALTER TABLE issue ALTER id TYPE int")
+    assert tracker.sent() == []
     tracker.writer.execute("UPDATE comment SET issue_id = 2")
     assert (tracker.refresh(), tracker.scan()) == ("done", "idle")
     assert tracker.sent() == ["updated 1", "updated 2"]

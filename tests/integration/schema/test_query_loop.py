@@ -129,6 +129,14 @@ async def test_loop_catches_up_when_a_broken_query_works_again(tracker):
         await eventually(lambda: count_jobs(tracker, "issues.updated") == 2)
 
 
+async def test_visit_and_loop_find_a_migration_without_any_write(tracker):
+    tracker.start()
+    tracker.owner.execute("ALTER TABLE issue ALTER title TYPE text USING upper(title)")
+    assert due_in_s(tracker) == 0
+    async with running(tracker):
+        await eventually(lambda: count_jobs(tracker, "issues.updated") == 2)
+
+
 def test_visit_finds_work_only_while_a_scan_or_change_waits(tracker):
     tracker.apply()
     assert due_in_s(tracker) == 0
@@ -148,8 +156,9 @@ def test_scan_that_waits_for_a_subscriber_is_no_work(tracker):
 def test_visit_backs_off_from_a_broken_capture(tracker, failing_for, expected_s):
     tracker.start()
     tracker.owner.execute("ALTER TABLE issue RENAME title TO subject; UPDATE issue SET subject = 'new'")
-    assert tracker.refresh() == "failed"
+    assert (tracker.refresh(), tracker.scan()) == ("failed", "failed")
     tracker.admin.execute("UPDATE outbox.query_capture SET error_since = failed_at - %s::interval", [failing_for])
+    tracker.admin.execute("UPDATE outbox.capture_scan SET error_since = failed_at - %s::interval", [failing_for])
     assert expected_s / 2 < due_in_s(tracker) <= expected_s
 
 

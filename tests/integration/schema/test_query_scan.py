@@ -101,6 +101,18 @@ def test_scan_waits_for_a_subscriber_and_for_its_backlog_while_live_changes_pass
     assert [tracker.sent(), tracker.sent()] == [["created 1", "created 4"], ["created 2"]]
 
 
+@pytest.mark.parametrize(("kind", "expected"), [("compare", 2), ("snapshot", 1)])
+def test_backlog_of_one_subscriber_stops_a_snapshot_but_no_comparison(tracker: Tracker, kind: str, expected: int):
+    tracker.start()
+    tracker.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('slow', '{issues.*}')")
+    write_unnoticed(tracker, "DELETE FROM issue")
+    tracker.replica.execute("SELECT outbox.start_capture_scan('issues', %s, max_backlog => 1)", [kind])
+    received = 0
+    while tracker.scan() == "done":
+        received += tracker.admin.execute("DELETE FROM outbox.job WHERE destination = 'search'").rowcount
+    assert received == expected
+
+
 def test_snapshot_sends_every_document_and_refreshes_them_for_the_other_subscribers(tracker: Tracker):
     tracker.start()
     tracker.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('new', '{issues.*}')")

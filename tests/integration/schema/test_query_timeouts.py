@@ -99,14 +99,19 @@ def test_document_that_times_out_leaves_its_old_tenant(tracker: Tracker):
     assert [event[:3] for event in tracker.shop.events()] == [("issues.deleted", "issues:1", "first")]
 
 
-def test_table_that_a_function_reads_does_not_look_empty_after_a_concurrent_rewrite(tracker: Tracker):
+@pytest.mark.parametrize(
+    "declared",
+    [{}, {"sources": [source("issue", "id")], "ignored": [["app", "repository"]]}],
+    ids=["source", "ignored"],
+)
+def test_table_that_a_function_reads_does_not_look_empty_after_a_concurrent_rewrite(tracker: Tracker, declared: dict):
     tracker.owner.execute("""
         CREATE FUNCTION is_public(repo bigint, delay int) RETURNS boolean STABLE LANGUAGE plpgsql AS $$
         BEGIN
             PERFORM pg_sleep(delay / 2.0);
             RETURN EXISTS (SELECT FROM repository WHERE id = repo AND NOT is_private);
         END $$""")
-    tracker.start(query="SELECT id, views FROM issue WHERE is_public(repo_id, views)")
+    tracker.start(query="SELECT id, views FROM issue WHERE is_public(repo_id, views)", **declared)
     tracker.writer.execute("UPDATE issue SET views = 1 WHERE id = 1")
     refresh = threading.Thread(target=tracker.refresh)
     sleeping = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND pid = %s"

@@ -46,7 +46,9 @@ RETURNING CASE WHEN NOT (EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pend
                          OR EXISTS (SELECT FROM outbox.replay r WHERE r.ended_at IS NULL)
                          OR EXISTS (SELECT FROM outbox.endpoint_chore)
                          OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed)
-                         OR EXISTS (SELECT FROM outbox.query_capture) AND EXISTS (SELECT FROM outbox.capture_work()))
+                         OR EXISTS (SELECT FROM outbox.query_capture)
+                            AND (EXISTS (SELECT FROM outbox.capture_work())
+                                 OR EXISTS (SELECT FROM outbox.migrated_captures())))
                THEN ROW((SELECT j.id FROM outbox.job j ORDER BY j.id DESC LIMIT 1),
                         (SELECT o.id FROM outbox.operation o ORDER BY o.id DESC LIMIT 1),
                         (SELECT d.last_value FROM outbox.log_deleted_at d),

@@ -98,6 +98,7 @@ due AS MATERIALIZED (
                   OR EXISTS (SELECT FROM outbox.routing_failure)
                   OR EXISTS (SELECT FROM outbox.job j WHERE j.status = 'pending' AND j.destination IS NULL)
                   OR EXISTS (SELECT FROM replaying)
+                  OR EXISTS (SELECT FROM outbox.query_capture) AND EXISTS (SELECT FROM outbox.migrated_captures())
                   OR %(endpoints)s::boolean AND (EXISTS (SELECT FROM outbox.endpoint_chore)
                                                  OR EXISTS (SELECT FROM outbox.endpoint e WHERE e.changed))
                 THEN now()
