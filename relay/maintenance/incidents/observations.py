@@ -28,6 +28,7 @@ INCIDENT_CODES: frozenset[FindingCode] = frozenset(
         "capture_broken",
         "capture_stuck",
         "capture_rows_unusable",
+        "capture_documents_unusable",
     }
 )
 # These problems have their own events, so they open no incident. They also hide the destination's other problems with
@@ -43,7 +44,11 @@ _SYMPTOM_THRESHOLDS = {
     "relay.timers.set_aside": 1.0,
     "relay.captures.lag": LATE_S,
 }
-_SUBJECT_PREFIXES: Mapping[FindingCode, str] = {"capture_broken": "table", "capture_stuck": "capture"}
+_SUBJECT_PREFIXES: Mapping[FindingCode, str] = {
+    "capture_broken": "table",
+    "capture_stuck": "capture",
+    "capture_documents_unusable": "capture",
+}
 
 
 def has_symptoms(sample: Collection[tuple[str, str, str, float]], *, before_sleep: bool) -> bool:

@@ -31,7 +31,7 @@ SELECT row_security_active('outbox.job')
     OR EXISTS (SELECT FROM outbox.visit v WHERE v.findings <> '{}')
     OR \ir read_only_default.sql
     OR \ir any_capture_broken.sql
-    OR EXISTS (SELECT FROM outbox.query_captures() q WHERE q.is_held OR q.problems > 0 OR q.oldest_note_at IS NOT NULL)
+    OR EXISTS (SELECT FROM outbox.query_captures() q WHERE q.is_held OR q.oldest_note_at IS NOT NULL)
     OR \ir any_capture_unapplied.sql
     OR EXISTS (SELECT FROM outbox.capture_record r WHERE r.missed_at IS NOT NULL AND r.removed_at IS NULL)
     OR %(sends_deletes)s::boolean

@@ -45,6 +45,12 @@ CAUSES = {
     "timers_overdue": ("outbox:timers", TIMER),
     "timers_set_aside": ("outbox:timers", TIMER + ", failed_at = now(), error = 'no'"),
     "capture_stuck": ("capture:issues", STUCK_CAPTURE),
+    "capture_documents_unusable": (
+        "capture:issues",
+        STUCK_CAPTURE,
+        "DELETE FROM outbox.capture_note",
+        "INSERT INTO outbox.capture_document (capture, id, problem) VALUES ('issues', '1', 'it is too large')",
+    ),
     "capture_rows_unusable": ("outbox:captures", LATE.format("capture-fault")),
 }
 DELIVER = "DELETE FROM outbox.job WHERE destination = 'billing' AND status <> 'done'"
