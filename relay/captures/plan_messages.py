@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from relay.captures.options import list_options
 from relay.model.captures import CaptureRecord, Declared, DeclaredCapture, DeclaredQuery, QueryRecord, Record
 from relay.text.commands import shell_quote
-from relay.text.escaping import printable_sql
+from relay.text.escaping import printable_sql, quote_literal
 from relay.text.messages import Advice, Message, format_message
 from relay.text.table_names import TableName
 
@@ -116,7 +116,6 @@ def owner_sql(stops: TableName | None, declared: DeclaredCapture | None) -> str:
 
 
 def _literal(value: str | Sequence[str]) -> str:
-    if not isinstance(value, str):
-        return f"ARRAY[{', '.join(map(_literal, value))}]"
-    quoted = "'" + value.replace("'", "''").replace("\\", "\\\\") + "'"
-    return printable_sql(f"E{quoted}" if "\\" in value else quoted)
+    if isinstance(value, str):
+        return printable_sql(quote_literal(value))
+    return f"ARRAY[{', '.join(map(_literal, value))}]"

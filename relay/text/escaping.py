@@ -26,6 +26,12 @@ def _escape_match(match: re.Match[str]) -> str:
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in match[0])
 
 
+def quote_literal(text: str) -> str:
+    """Quotes text as PostgreSQL's function of this name does, for SQL that cannot have parameters."""
+    quoted = "'" + text.replace("'", "''").replace("\\", "\\\\") + "'"
+    return f"E{quoted}" if "\\" in text else quoted
+
+
 def printable_sql(quoted: str) -> str:
     """Rewrites quoted SQL identifiers and literals with Unicode escapes, so that they are printable and still valid."""
     return _QUOTED_IN_SQL.sub(_escape_sql_match, quoted)

@@ -17,6 +17,7 @@ from relay.database.schema.objects import objects_setting
 from relay.database.schema.single_login import strip_role_statements
 from relay.database.statements import SQL
 from relay.errors import SchemaError
+from relay.text.escaping import quote_literal
 
 CREATE_SCHEMA = b"CREATE SCHEMA IF NOT EXISTS outbox;"
 CREATE_MIGRATION_TABLE = b"""
@@ -95,9 +96,7 @@ _BLOCKS_READS_AND_WRITES = re.compile(
 
 def _with_literals(template: str, *values: str | int) -> bytes:
     """Fills `template` with SQL literals, because a script cannot have parameters. Never pass user input."""
-    literals = (
-        "'" + value.replace("'", "''") + "'" if isinstance(value, str) else str(value).lower() for value in values
-    )
+    literals = (quote_literal(value) if isinstance(value, str) else str(value).lower() for value in values)
     return template.format(*literals).encode()
 
 
