@@ -140,6 +140,15 @@ BEGIN
     ) THEN
         entry.missed_at := statement_timestamp();
     END IF;
+    -- Payloads have lacked a renamed column, unless this transaction renamed it. A new name in place of a missing column
+    -- is the only trace of a rename.
+    IF earlier.state = 'active' AND entry.shape <> 'key' AND NOT entry.columns <@ earlier.columns
+       AND NOT earlier.columns <@ ARRAY(SELECT a.attname::text FROM pg_attribute a WHERE a.attrelid = id)
+       AND NOT EXISTS (
+           SELECT FROM pg_locks l WHERE l.pid = pg_backend_pid() AND l.relation = id AND l.mode = 'AccessExclusiveLock'
+       ) THEN
+        entry.missed_at := statement_timestamp();
+    END IF;
 
     -- The shape `key` sends only the key, and a definition without `columns` sends every column.
     entry.removed_columns := ARRAY(

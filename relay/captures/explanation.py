@@ -84,7 +84,9 @@ def find_errors(
         cause = f"{table} has no column {names}, which its capture refers to"
         if missing_required:
             cause += f", so its jobs go to {ERROR_DESTINATION}"
-        remedy = f"{_RECAPTURE}, adjusted to its current columns"
+        remedy = (
+            f"correct the columns in the configuration and run `relay sync`, or {_RECAPTURE} and its current columns"
+        )
         # Without a column of `changed` or `as_text`, every change still produces a complete event.
         if missing_required:
             remedy += f", then {snapshot_advice(table)}"

@@ -94,7 +94,7 @@ def _describe(declared: Declared) -> str:
 
 def unknown_columns(table: TableName, columns: Sequence[str]) -> Advice:
     """The declared capture names columns that its table lacks."""
-    remedy = "write each name as it is stored, with its upper case, or run `relay sync` after the column is added"
+    remedy = "write each column's current name, with its upper case, or run `relay sync` after the column is added"
     return Advice(f"{table} has no column {', '.join(columns)}", remedy)
 
 

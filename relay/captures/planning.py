@@ -40,6 +40,9 @@ def _plan_declared(declared: Declared, request: CaptureRequest, facts: CaptureFa
         step, record = query_planning.compare(declared, facts)
     else:
         step, record = table_planning.compare(declared, facts)
+    # A migration can rename or drop a column that an unchanged capture names.
+    if step.action == "keep" and (obstacle := _find_mistake(declared, facts)):
+        return replace(step, action="change", obstacle=obstacle)
     if not step.is_ready:
         return step
     if request.adds_only and not _only_adds(step, record, facts):
@@ -47,11 +50,13 @@ def _plan_declared(declared: Declared, request: CaptureRequest, facts: CaptureFa
     obstacle = _find_conflict(step, request, facts)
     if obstacle is None and record is not None:
         obstacle = _find_widening(step, declared, record, request, facts)
-    if obstacle is None and isinstance(declared, DeclaredQuery):
-        obstacle = query_planning.find_mistake(declared, facts)
-    elif obstacle is None and isinstance(declared, DeclaredCapture):
-        obstacle = table_planning.find_mistake(declared, facts.tables[declared.table])
-    return replace(step, obstacle=obstacle)
+    return replace(step, obstacle=obstacle or _find_mistake(declared, facts))
+
+
+def _find_mistake(declared: Declared, facts: CaptureFacts) -> Obstacle | None:
+    if isinstance(declared, DeclaredQuery):
+        return query_planning.find_mistake(declared, facts)
+    return table_planning.find_mistake(declared, facts.tables[declared.table])
 
 
 def _plan_fallback(step: Step, request: CaptureRequest, facts: CaptureFacts) -> list[Step]:
@@ -101,7 +106,9 @@ def _find_widening(
     if record.state != "removed" and (omitted := _find_omitted(declared, recorded)):
         # With returning columns, the file probably predates their removal, and a rollback has to complete.
         return Obstacle("needs_option" if returning else "rejected", messages.option_omitted(declared, omitted))
-    if record.state != "removed" and recorded.tenant not in {None, declared.tenant}:
+    # Without its tenant column, as after a rename, a table capture reaches no customer, so it has none to protect.
+    has_tenant = step.is_query or recorded.tenant in facts.tables[declared.table].columns
+    if record.state != "removed" and has_tenant and recorded.tenant not in {None, declared.tenant}:
         return Obstacle("needs_option", messages.tenant_changed(declared, recorded.tenant))
     return Obstacle("needs_option", messages.columns_returning(declared, returning)) if returning else None
 

@@ -7,7 +7,7 @@
 --                 outbox.query_capture, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      34003edb98e8
+-- functions:      000000000000
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';

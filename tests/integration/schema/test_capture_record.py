@@ -23,6 +23,10 @@ def recorded(shop: Shop, column: str = "state") -> dict[str, Any]:
         return {row["table_name"]: row[column] for row in cursor.execute("SELECT * FROM outbox.capture_records()")}
 
 
+def capture(columns: str) -> str:
+    return CAPTURE.replace("id,status", columns)
+
+
 def run(shop: Shop, *transactions: str) -> None:
     for transaction in transactions:
         shop.owner.execute(transaction.encode())
@@ -92,6 +96,20 @@ def test_lost_capture_keeps_every_option(shop: Shop) -> None:
 )
 def test_missed_changes(shop: Shop, transactions: list[str], *, missed: bool) -> None:
     run(shop, CAPTURE, *transactions)
+    assert (recorded(shop, "missed_at")["orders"] is not None) is missed
+
+
+@pytest.mark.parametrize(
+    ("transactions", "missed"),
+    [
+        (["ALTER TABLE orders RENAME total TO amount", capture("id,amount")], True),
+        (["ALTER TABLE orders RENAME total TO amount;" + capture("id,amount")], False),
+        (["ALTER TABLE orders DROP total", capture("id")], False),
+        ([capture("id,status")], False),
+    ],
+)
+def test_values_of_a_renamed_column_count_as_missed(shop: Shop, transactions: list[str], *, missed: bool) -> None:
+    run(shop, capture("id,total"), *transactions)
     assert (recorded(shop, "missed_at")["orders"] is not None) is missed
 
 
