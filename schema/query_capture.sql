@@ -42,6 +42,8 @@ CREATE TABLE outbox.query_capture (
     -- The latest results of outbox.query_fingerprint and, with a tenant, of outbox.query_code.
     fingerprint    numeric[],
     code           jsonb   NOT NULL DEFAULT '{}',
+    -- The SQLSTATE of `error`, if that is set.
+    error_state    text,
     CONSTRAINT query_capture_pkey PRIMARY KEY (name)
 );
 

@@ -348,7 +348,7 @@ BEGIN
     next_size := outbox.end_capture_batch(state, own.batch_size, attempted);
     IF next_size <> own.batch_size OR coalesce(failure, own.error) IS NOT NULL THEN
         UPDATE outbox.query_capture c
-           SET batch_size = next_size, error = failure,
+           SET batch_size = next_size, error = failure, error_state = state,
                failed_at = CASE WHEN failure IS NOT NULL THEN clock_timestamp() END,
                error_since = CASE WHEN failure IS NOT NULL THEN coalesce(c.error_since, now()) END
          WHERE c.name = own.name;

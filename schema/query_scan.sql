@@ -29,6 +29,7 @@ CREATE TABLE outbox.capture_scan (
     error        text,
     error_since  timestamptz,
     failed_at    timestamptz,
+    error_state  text,
     CONSTRAINT capture_scan_pkey PRIMARY KEY (capture, kind, destination)
 );
 
@@ -244,7 +245,7 @@ BEGIN
     END;
     next_size := outbox.end_capture_batch(state, scan.batch_size, cardinality(keys));
     UPDATE outbox.capture_scan s
-       SET batch_size = next_size, stepped_at = clock_timestamp(), error = failure,
+       SET batch_size = next_size, stepped_at = clock_timestamp(), error = failure, error_state = state,
            failed_at = CASE WHEN failure IS NOT NULL THEN clock_timestamp() END,
            error_since = CASE WHEN failure IS NOT NULL THEN coalesce(s.error_since, now()) END
      WHERE (s.capture, s.kind, s.destination) = (scan.capture, scan.kind, scan.destination);

@@ -46,8 +46,8 @@ async def run(
     future retries. It does not listen on a port or reload its configuration. Set database.visit_s to the interval
     between runs. Runs can safely overlap with each other and with long-running replicas.
 
-    With --until-idle, failed deliveries do not affect the exit code, but an unreachable or unusable database does. In
-    the --json summary, `ended` gives the reason for exiting: idle, time_limit or signal.
+    With --until-idle, failed deliveries do not affect the exit code, but an unreachable or unusable database does, as
+    does a broken query capture. In the --json summary, `ended` is idle, time_limit or signal.
 
     \b
     Example: relay --config /etc/relay/relay.yaml run

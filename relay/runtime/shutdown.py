@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import Collection
+from collections.abc import Awaitable, Collection
 
 from relay.database.connection.errors import DATABASE_ERRORS
 from relay.engine.settle.settler import Settler
@@ -45,14 +45,19 @@ async def write_last_reports(outbox: Outbox, *, until_idle: bool) -> None:
     """Makes a time-limited attempt to save flow control state, traffic statistics and destination health."""
 
     async def write() -> None:
-        with contextlib.suppress(*DATABASE_ERRORS):
-            await outbox.configured.heartbeat.save_state(until_idle=until_idle)
-            await outbox.sampler.flush()
-            await outbox.configured.heartbeat.report_health()
-            if until_idle:
-                # Check incidents here too, because a run that always hits its time limit would otherwise never do so.
-                await outbox.sampler.check_incidents(before_sleep=True)
+        await outbox.configured.heartbeat.save_state(until_idle=until_idle)
+        await outbox.sampler.flush()
+        await outbox.configured.heartbeat.report_health()
+        if until_idle:
+            # Check incidents here too, because a run that always hits its time limit would otherwise never do so.
+            await outbox.sampler.check_incidents(before_sleep=True)
 
-    task, _ = await race(write(), asyncio.sleep(_SAMPLE_S))
+    await try_briefly(write())
+
+
+async def try_briefly(work: Awaitable[None]) -> None:
+    """Runs optional work during a shutdown, and abandons it if the database fails or is slow."""
+    task, _ = await race(work, asyncio.sleep(_SAMPLE_S))
     if not task.cancelled():
-        task.result()
+        with contextlib.suppress(*DATABASE_ERRORS):
+            task.result()

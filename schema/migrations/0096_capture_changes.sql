@@ -1,10 +1,8 @@
 -- Lets query captures follow changes to their sources' definitions.
 --
 -- why:            replacing a column or detaching a partition fires no trigger, and left documents stale
--- locks:          ACCESS EXCLUSIVE on outbox.capture_note, and SHARE ROW EXCLUSIVE on outbox.job and outbox.replica,
---                 briefly
--- locks:          SHARE ROW EXCLUSIVE on outbox.job and outbox.replica, and ACCESS EXCLUSIVE on
---                 outbox.query_capture, briefly
+-- locks:          ACCESS EXCLUSIVE on outbox.capture_note, outbox.capture_scan and outbox.query_capture, and SHARE ROW
+--                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
 -- functions:      000000000000
@@ -51,3 +49,5 @@ REVOKE EXECUTE ON FUNCTION
     outbox.follow_migrations, outbox.check_no_migration, outbox.migrated_captures, outbox.is_rename, outbox.is_comparing
   FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox.migrated_captures TO outbox_relay;
+ALTER TABLE outbox.query_capture ADD COLUMN error_state text;
+ALTER TABLE outbox.capture_scan ADD COLUMN error_state text;

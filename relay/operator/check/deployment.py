@@ -41,7 +41,7 @@ async def check_deployment(
         *([CheckResult("tenants", "ok", endpoint_counts.format_summary(tenants.counts))] if tenants else []),
         *(finding_to_result(each) for each in status.findings if each.code == "capture_broken"),
         *await check_captures(database, destinations, settings.declared_captures()),
-        *await check_declared_captures(database, settings.declared_captures()),
+        *await check_declared_captures(database, settings.declared_captures(), status),
         *await check_leftover_triggers(database),
         *await _check_two_phase(database, settings),
     ]

@@ -40,7 +40,7 @@ from relay.runtime.multidb.visitor import Visitor, VisitOutcome, require_usable_
 from relay.runtime.outbox import Outbox, outbox_pool
 from relay.runtime.process import Process
 from relay.runtime.registry import RegistryReconciler
-from relay.runtime.shutdown import stop_outbox, write_last_reports
+from relay.runtime.shutdown import stop_outbox, try_briefly, write_last_reports
 from relay.runtime.startup import STARTUP_TIMEOUT_S
 from relay.tasks import race
 from relay.telemetry import event
@@ -180,14 +180,14 @@ class DatabaseRunner:
 
     @property
     def incomplete_reason(self) -> str | None:
-        """A message about a loop that could not finish its work in its latest run; None if all loops finished."""
+        """A message about a loop or a query capture that could not finish its work; None if all of them finished."""
         return next(
             (
                 f"the {name} loop could not finish: {message}"
                 for name, message in self._loop_failures.items()
                 if message
             ),
-            None,
+            self._visitor.capture_failure,
         )
 
     @property
@@ -349,7 +349,10 @@ class DatabaseRunner:
         if lifecycle.needs_final_check:
             await self._try(self._run_final_check(outbox))
         if lifecycle.state == "draining":
-            await write_last_reports(outbox, until_idle=process.until_idle)
+            await asyncio.gather(
+                write_last_reports(outbox, until_idle=process.until_idle),
+                try_briefly(self._visitor.read_capture_failure(outbox.database)),
+            )
 
     async def _watch(self, outbox: Outbox) -> None:
         lifecycle = self.lifecycle
@@ -387,6 +390,7 @@ class DatabaseRunner:
         await outbox.configured.heartbeat.report_health()
         await outbox.configured.heartbeat.save_state(until_idle=self._process.until_idle)
         await outbox.sampler.force_sample()
+        await self._visitor.read_capture_failure(outbox.database)
         self.lifecycle.begin_work_check(time.monotonic())
         outcome = await self._visitor.check_work(outbox.database)
         self.lifecycle.on_drained(time.monotonic(), outcome.work)

@@ -36,6 +36,7 @@ from relay.runtime.process import Process
 from relay.runtime.subscriber import Subscriber
 from relay.telemetry.counters import Gauge
 from relay.text.commands import scope_to_database
+from relay.text.escaping import printable
 
 
 class VisitOutcome(NamedTuple):
@@ -83,6 +84,8 @@ class Visitor:
         self.paused: Sequence[str] = ()
         #: Whether the last check found the database read-only by default; None before the first check.
         self.is_read_only: bool | None = None
+        #: With `--until-idle`, why a query capture cannot turn its changes into jobs; see `read_capture_failure`.
+        self.capture_failure: str | None = None
         self.subscriber = Subscriber(process)
         self._cached: _CachedResult | None = None
         settings = process.settings
@@ -99,6 +102,7 @@ class Visitor:
         async with self._session() as session:
             if self.seen_s == -math.inf:
                 await self._load_saved_state(session)
+                await self.read_capture_failure(session)
             outcome = await self._check_on_session(session)
             answered_s = time.monotonic()
             # Skip the dashboard's diagnosis if work is due, because it would delay the wake-up.
@@ -126,6 +130,13 @@ class Visitor:
         holds, *outages = await session.transact(("stored_holds", {}), *outage_statements)
         self._apply_holds(holds)
         self._process.scheduler.restore((row.name, row.into(FlowState)) for rows in outages for row in rows)
+
+    async def read_capture_failure(self, database: Database | Session) -> None:
+        """Updates `capture_failure` from the database, because a run may end before a failed batch is due again."""
+        if self._process.until_idle:
+            [rows] = await database.transact(("query_failures", {}))
+            failures = (f"the query capture {name} is failing ({printable(error)})" for name, error in rows)
+            self.capture_failure = "; ".join(failures) or None
 
     async def load_holds(self, database: Database) -> None:
         """Loads the stored Retry-After delays now, because the first claim runs before a heartbeat would load them."""

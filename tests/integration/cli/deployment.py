@@ -16,6 +16,9 @@ DO $$ BEGIN
     END IF;
 END $$
 """
+LIVE_REPLICA = """
+INSERT INTO outbox.replica (name, version, started_at, joined_at, destinations) VALUES ('a', '1', now(), now(), '{}')
+"""
 SEARCH = {"url": "https://search.example/", "topics": ["orders.*", "sales.*"], "signed": False}
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from relay.database.statements import SQL
-from tests.integration.cli.deployment import Deployment, deployment
+from tests.integration.cli.deployment import LIVE_REPLICA, Deployment, deployment
 from tests.support.schema.captured import fetch_value, shop, shop_dsn
 from tests.support.schema.queries import ISSUE_QUERY
 from tests.support.schema.tracker import Tracker
@@ -11,9 +11,6 @@ from tests.support.schema.tracker import Tracker
 __all__ = ["deployment", "shop", "shop_dsn"]  # fixtures
 
 SKIP_TRIGGERS = "SET session_replication_role = replica; UPDATE issue SET title = 'new' WHERE id = 1; RESET ALL"
-LIVE_REPLICA = """
-INSERT INTO outbox.replica (name, version, started_at, joined_at, destinations) VALUES ('a', '1', now(), now(), '{}')
-"""
 
 
 @pytest.fixture

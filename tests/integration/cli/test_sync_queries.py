@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from collections.abc import AsyncIterator
 
 import pytest
 from psycopg.conninfo import make_conninfo
@@ -11,7 +12,7 @@ from relay.captures.steps import CaptureRequest
 from relay.config import load
 from relay.database.connection.pool import Database
 from relay.operator.captures.applying import CaptureApplier
-from tests.integration.cli.deployment import SEARCH, Deployment, deployment
+from tests.integration.cli.deployment import LIVE_REPLICA, SEARCH, Deployment, deployment
 from tests.support.schema.captured import PARTITIONED, Shop, fetch_value, shop, shop_dsn
 from tests.support.schema.queries import ISSUE_QUERY, ISSUE_TABLES, issue_capture
 from tests.support.waiting import eventually
@@ -283,3 +284,37 @@ async def test_a_sync_gives_a_new_partition_its_truncate_trigger(deployment: Dep
     assert [await apply(deployment, captures, adds_only=False) for _ in range(2)] == ["restore", "keep"]
     shop.owner.execute("TRUNCATE later")
     assert shop.admin.execute("SELECT source FROM outbox.capture_note").fetchall() == [(None,)]
+
+
+class TestCheckOfAFailingQuery:
+    @pytest.fixture(autouse=True)
+    async def _served(self, deployment: Deployment, shop: Shop, _tracker: None) -> AsyncIterator[None]:
+        await apply(deployment, issues())
+        shop.admin.execute(LIVE_REPLICA)
+        yield
+        shop.admin.execute("DELETE FROM outbox.replica")
+
+    async def levels(self, deployment: Deployment) -> list[str]:
+        return [level for level, sentence in await deployment.problems() if "is failing" in sentence]
+
+    def break_query(self, shop: Shop) -> None:
+        shop.owner.execute("ALTER TABLE issue RENAME title TO subject; UPDATE issue SET subject = 'new'")
+        shop.admin.execute("SELECT outbox.refresh_capture('sales')")
+
+    async def test_fails_unless_the_file_corrects_the_query(self, deployment: Deployment, shop: Shop):
+        self.break_query(shop)
+        assert await self.levels(deployment) == ["fault"]
+        deployment.declare(issues(query=ISSUE_QUERY.replace("i.title", "i.subject AS title")))
+        assert await self.levels(deployment) == ["warning"]
+
+    async def test_warns_if_no_replica_could_clear_the_error(self, deployment: Deployment, shop: Shop):
+        self.break_query(shop)
+        shop.admin.execute("DELETE FROM outbox.replica")
+        assert await self.levels(deployment) == ["warning"]
+
+    async def test_warns_after_a_lock_timeout(self, deployment: Deployment, shop: Shop):
+        shop.owner.execute("UPDATE issue SET title = 'new'")
+        with shop.owner.transaction(), shop.admin.transaction():
+            shop.owner.execute("LOCK issue")
+            shop.admin.execute("SET LOCAL lock_timeout = '10ms'; SELECT outbox.refresh_capture('sales')")
+        assert await self.levels(deployment) == ["warning"]

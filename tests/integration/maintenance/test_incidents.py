@@ -18,6 +18,7 @@ from tests.support.engine.jobs import Jobs
 from tests.support.incident_tracker import check_twice, make_tracker
 from tests.support.queries import rows
 from tests.support.schema.queries import STUCK_CAPTURE
+from tests.support.schema.tracker import sale_capture
 from tests.support.web.incident import record_incident
 
 pytestmark = pytest.mark.usefixtures("_replica_heartbeats")
@@ -45,12 +46,6 @@ CAUSES = {
     "timers_overdue": ("outbox:timers", TIMER),
     "timers_set_aside": ("outbox:timers", TIMER + ", failed_at = now(), error = 'no'"),
     "capture_stuck": ("capture:issues", STUCK_CAPTURE),
-    "capture_documents_unusable": (
-        "capture:issues",
-        STUCK_CAPTURE,
-        "DELETE FROM outbox.capture_note",
-        "INSERT INTO outbox.capture_document (capture, id, problem) VALUES ('issues', '1', 'it is too large')",
-    ),
     "capture_rows_unusable": ("outbox:captures", LATE.format("capture-fault")),
 }
 DELIVER = "DELETE FROM outbox.job WHERE destination = 'billing' AND status <> 'done'"
@@ -93,7 +88,7 @@ async def sample(pool, times=3, **sections):
         await one.step()
 
 
-@pytest.mark.parametrize("code", sorted(INCIDENT_CODES - {"capture_broken"}))
+@pytest.mark.parametrize("code", sorted(INCIDENT_CODES - {"capture_broken", "capture_documents_unusable"}))
 async def test_sampler_emits_one_job_delayed_event_for_a_persistent_problem(connection, pool, code):
     subject, *statements = CAUSES[code]
     await prepare(connection, healthy=True)
@@ -121,6 +116,20 @@ async def test_broken_capture_opens_an_incident_even_without_waiting_jobs(connec
     await sample(pool)
     expected = [(kind, "table:public.item", "capture_broken") for kind in ("delayed", "recovered")]
     assert await events(connection) == expected
+
+
+async def test_unusable_document_opens_an_incident_even_without_waiting_changes(connection, pool):
+    await prepare(connection, healthy=True)
+    await connection.execute("CREATE TABLE public.sale (id integer PRIMARY KEY)")
+    try:
+        await connection.execute(sale_capture("sales"))
+        await connection.execute(
+            "INSERT INTO outbox.capture_document (capture, id, problem) VALUES ('sales', 1, 'big')"
+        )
+        await sample(pool)
+    finally:
+        await connection.execute("DROP TABLE public.sale CASCADE; SELECT outbox.stop_query_capture('sales')")
+    assert await events(connection) == [("delayed", "capture:sales", "capture_documents_unusable")]
 
 
 async def test_declared_capture_opens_an_incident_while_its_table_exists_without_it(connection, pool):

@@ -449,7 +449,7 @@ async def capture_query(harness, columns, **options):
     await harness.prepare(captures={"order": query})
 
 
-@scenario(None, "capture_stuck")
+@scenario(None, "capture_stuck", checked=1)
 async def column_of_a_captured_query_is_renamed(harness):
     await capture_query(harness, "note")
     await harness.restart()

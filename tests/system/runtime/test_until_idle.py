@@ -29,6 +29,8 @@ INSERT = (
 LATE_RETRY = {"base_s": 3_600, "cap_s": 3_600, **NO_EARLY_TRIES}
 WAITED = """UPDATE outbox.job
                SET (run_at, planned_at, created_at) = (SELECT t, t, t FROM (VALUES (now() - %s::interval)) v (t))"""
+FAILING_FOR = """UPDATE outbox.query_capture SET error_since = now() - interval '{0}';
+                 UPDATE outbox.capture_scan SET error_since = now() - interval '{0}'"""
 AGE_ROWS = "UPDATE outbox.replica SET seen_at = seen_at - interval '10 minutes'"
 
 
@@ -387,6 +389,26 @@ async def test_run_exits_with_3_if_a_loop_fails_on_a_full_disk(
             break
     assert done.code == 3
     assert f"the {loop} loop could not finish: No space left on device" in done.error
+
+
+async def test_run_exits_with_3_until_a_broken_query_capture_works_again(
+    installation: Installation, connection: Connection, receiver: Receiver
+) -> None:
+    await connection.execute("CREATE TABLE public.item (id int PRIMARY KEY, name text)")
+    try:
+        item = {"query": "SELECT id, name FROM public.item", "key": "id", "sources": {"item": "id"}}
+        installation.configure({"shop": {"url": receiver.url(), "topics": ["item.*"]}}, captures={"item": item})
+        await installation.command("sync")
+        await connection.execute("ALTER TABLE public.item RENAME name TO title; INSERT INTO public.item VALUES (1)")
+        await connection.execute("SELECT outbox.refresh_capture('item'), outbox.scan_capture('item')")
+        # After an hour of failures, the next batch is not due during the run.
+        await connection.execute(FAILING_FOR.format("1 h"))
+        [missed] = (await run(installation, code=3))["missed"]
+        assert "the query capture item is failing" in missed["why"]
+        await connection.execute("ALTER TABLE public.item RENAME title TO name;" + FAILING_FOR.format("0"))
+        assert (await run(installation))["delivered"] == 1
+    finally:
+        await connection.execute("DROP TABLE public.item CASCADE; SELECT outbox.stop_query_capture('item')")
 
 
 async def finding_codes(installation: Installation) -> list[str]:
