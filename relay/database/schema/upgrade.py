@@ -56,6 +56,17 @@ _SCRIPT_HEADER = b"""\
 # script therefore wraps them in a dollar-quoted EXECUTE.
 _WITH_QUESTION_MARKS = frozenset({1, 28})
 _QUOTED = b"DO $do$ BEGIN EXECUTE $migration$\n%b\n$migration$; END $do$;"
+# Skips a check whose tables the script has yet to create, or can read only after it has switched to the owner's role.
+_IF_READABLE = b"""\
+DO $early$
+BEGIN
+    EXECUTE $check$
+%b
+$check$;
+EXCEPTION WHEN undefined_table OR undefined_column OR insufficient_privilege THEN
+    NULL;
+END
+$early$"""
 
 _RECORD = "INSERT INTO outbox.migration (version, name, checksum, old_replicas_may_run) VALUES ({}, {}, {}, {})"
 _SET_TABLES = "SET LOCAL outbox.tables = {}; SET LOCAL outbox.exclusive_tables = {}"
@@ -224,10 +235,12 @@ def script_parts(after: int, *, one_login: bool, trusts_roles: bool = False) -> 
     # A role may default to standard_conforming_strings = off, which would change the meaning of backslashes in
     # patterns.
     parts = [_SCRIPT_HEADER, b"SET LOCAL standard_conforming_strings = on;"]
+    parts += _terminate([_with_literals(_SET_RANGE, after, pending[-1].version)])
     if after:
-        parts += _terminate(
-            [_with_literals(_SET_ONE_LOGIN, one_login), SQL["script_check_roles"], *lock_statements(pending)]
-        )
+        parts += _terminate([_with_literals(_SET_ONE_LOGIN, one_login), SQL["script_check_roles"]])
+        # Waiting for the locks blocks producers, so check first. Only the later checks under the locks are final.
+        checks = [SQL["script_check_version"], *(check for m in pending for check in reject_older_replicas(m))]
+        parts += _terminate([*(_IF_READABLE % check.strip() for check in checks), *lock_statements(pending)])
     else:
         parts += _terminate([] if one_login or trusts_roles else [SQL["check_shared_roles"]])
         parts += [CREATE_SCHEMA, *_terminate([] if one_login else [SQL["create_roles"]])]
@@ -235,7 +248,7 @@ def script_parts(after: int, *, one_login: bool, trusts_roles: bool = False) -> 
     parts += _terminate([objects, SQL["set_owner_setting"], _BECOME_OWNER % SQL["misowned_objects"].strip()])
     if not after:
         parts.append(CREATE_MIGRATION_TABLE.strip())
-    parts += _terminate([_with_literals(_SET_RANGE, after, pending[-1].version), SQL["script_check_version"]])
+    parts += _terminate([SQL["script_check_version"]])
     if one_login and not after:
         parts += _terminate([SQL["one_login"]])
     for migration in pending:

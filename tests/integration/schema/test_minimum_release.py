@@ -82,6 +82,17 @@ async def test_script_is_rejected_while_an_older_replica_uses_the_database(owner
         await owner.execute(build_script(before).encode())
 
 
+@pytest.mark.parametrize("before", [89])
+@pytest.mark.parametrize(("after", "reason"), [(89, "stop them"), (88, "write the script with --after 89")])
+async def test_script_is_rejected_before_it_waits_for_a_producer(new_database, owner, after, reason):
+    await owner.execute(VISIT, ["1.21.0", "0 s"])
+    await owner.execute("SET lock_timeout = '1 s'")
+    async with connected(new_database) as producer, producer.transaction():
+        await producer.execute("INSERT INTO outbox.job (topic, payload) VALUES ('t', '1')")
+        with pytest.raises(psycopg.Error, match=reason):
+            await owner.execute(build_script(after).encode())
+
+
 @GUARDS
 async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_database, owner, release):
     await owner.execute(VISIT, [release, "0 s"])
