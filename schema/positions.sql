@@ -284,7 +284,7 @@ CREATE TRIGGER job_clear_lane_start AFTER UPDATE OF destination, revived ON outb
 
 -- Returns a lane's highest positions above the position `after_id`, for relay/engine/lanes/overtaken.sql. `sent_id` is for
 -- jobs that are running or have been delivered. `waiting_id` is for jobs that hold the lane, and is exact only if it is
--- above `sent_id`. The function reads the entity's moved jobs above `sent_id`.
+-- above `sent_id`. The function reads the entity's rows of outbox.changed_position above `sent_id`.
 CREATE FUNCTION outbox.newest_jobs(
     destination text, entity_key text, after_id bigint, OUT sent_id bigint, OUT waiting_id bigint
 )
@@ -298,7 +298,15 @@ CREATE FUNCTION outbox.newest_jobs(
 AS $$
 #variable_conflict use_variable
 DECLARE
+    hash bigint := hashtextextended(entity_key, 0);
     moved record;
+    job record;
+    scanned integer := 0;
+    first_id bigint;
+    last_id bigint;
+    -- Moved jobs with higher ids than these cannot change `sent_id` and `waiting_id`.
+    max_sent_id bigint := 9223372036854775807;
+    max_waiting_id bigint;
 BEGIN
     -- Row comparisons and BETWEEN keep the planner from scanning job_pkey.
     SELECT max(c.id) INTO sent_id
@@ -317,7 +325,7 @@ BEGIN
              UNION ALL
             SELECT p.deleted_id
               FROM outbox.pruned_lane p
-             WHERE p.entity_hash = hashtextextended(entity_key, 0) AND p.destination = destination
+             WHERE p.entity_hash = hash AND p.destination = destination
                AND p.deleted_id > after_id
              UNION ALL
             -- A job that is being resent, or that died during its resend, was delivered before.
@@ -344,23 +352,56 @@ BEGIN
      ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
      LIMIT 1;
 
-    FOR moved IN SELECT m.position, k.is_sent, k.holds_lane
+    FOR moved IN SELECT m.position, m.job_id
                    FROM outbox.changed_position m
-                  CROSS JOIN LATERAL (
-                        SELECT j.holds_lane,
-                               j.status IN ('done', 'running')
-                               OR (j.redrive AND (SELECT true FROM outbox.delivery d WHERE d.job_id = j.id LIMIT 1)) AS is_sent
-                          FROM outbox.job j
-                         WHERE j.id = m.job_id
-                           AND (j.relay_sequence = m.position AND j.destination = destination AND j.entity_key = entity_key)
-                               IS TRUE
-                         LIMIT 1) k
-                  WHERE m.entity_hash BETWEEN hashtextextended(entity_key, 0) AND hashtextextended(entity_key, 0)
-                    AND m.position > greatest(after_id, sent_id) AND (k.is_sent OR k.holds_lane)
+                  WHERE m.entity_hash BETWEEN hash AND hash AND m.position > greatest(after_id, sent_id)
                   ORDER BY m.entity_hash DESC, m.position DESC
     LOOP
-        waiting_id := greatest(waiting_id, CASE WHEN moved.holds_lane THEN moved.position END);
-        IF moved.is_sent THEN
+        scanned := scanned + 1;
+        -- A redrive or `relay route` calls this function for every batch, and must not look up all the jobs that it has
+        -- not reached yet. Finding the ids to skip costs more than a few lookups, so short lanes do without.
+        IF scanned = 32 THEN
+            SELECT min(m.job_id), max(m.job_id) INTO first_id, last_id
+              FROM outbox.changed_position m
+             WHERE m.entity_hash BETWEEN hash AND hash AND (m.entity_hash, m.position) > (hash, greatest(after_id, sent_id));
+            max_sent_id := greatest(
+                (SELECT j.id
+                   FROM outbox.job j
+                  WHERE j.status IN ('done', 'discarded') AND j.entity_key BETWEEN entity_key AND entity_key
+                    AND j.id BETWEEN first_id AND last_id
+                    AND (j.status = 'done' AND j.destination = destination
+                         AND j.relay_sequence > greatest(after_id, sent_id)) IS TRUE
+                  ORDER BY j.entity_key DESC, j.id DESC
+                  LIMIT 1),
+                (SELECT j.id
+                   FROM outbox.job j
+                  WHERE j.status = 'running' AND j.destination = destination AND j.entity_key = entity_key
+                    AND (j.relay_sequence > greatest(after_id, sent_id)) IS TRUE),
+                (SELECT max(d.job_id) FROM outbox.delivery d WHERE d.job_id BETWEEN first_id AND last_id));
+            IF moved.position > coalesce(waiting_id, 0) THEN
+                SELECT j.id INTO max_waiting_id
+                  FROM outbox.job j
+                 WHERE j.holds_lane AND j.destination = destination AND j.entity_key BETWEEN entity_key AND entity_key
+                   AND j.id BETWEEN first_id AND last_id AND (j.relay_sequence > greatest(after_id, waiting_id)) IS TRUE
+                 ORDER BY j.destination DESC, j.entity_key DESC, j.id DESC
+                 LIMIT 1;
+            END IF;
+        END IF;
+        EXIT WHEN max_sent_id IS NULL AND max_waiting_id IS NULL;
+        CONTINUE WHEN (moved.job_id <= greatest(max_sent_id, max_waiting_id)) IS NOT TRUE;
+
+        SELECT j.holds_lane,
+               j.status IN ('done', 'running')
+               OR (j.redrive AND (SELECT true FROM outbox.delivery d WHERE d.job_id = j.id LIMIT 1)) AS is_sent
+          INTO job
+          FROM outbox.job j
+         WHERE j.id = moved.job_id
+           AND (j.relay_sequence = moved.position AND j.destination = destination AND j.entity_key = entity_key) IS TRUE;
+        IF job.holds_lane THEN
+            waiting_id := greatest(waiting_id, moved.position);
+            max_waiting_id := NULL;
+        END IF;
+        IF job.is_sent THEN
             sent_id := moved.position;
             EXIT;
         END IF;
