@@ -12,6 +12,8 @@ from relay.text.times import EARLIEST
 
 # The number of entities whose later jobs one statement counts or plans.
 _COUNT_BATCH_SIZE, _PLAN_BATCH_SIZE = 1_000, 200
+# The number of entities that show whether the check in `add_complete` pays off.
+_SAMPLE_SIZE = 100
 
 
 class EntityTotals:
@@ -23,7 +25,7 @@ class EntityTotals:
         # For each entity, the position of the first job that is sent, and the number of jobs that are sent.
         self._sent: dict[str, tuple[int, int]] = {}
         self.skipped = 0
-        #: The topics and the latest times of the jobs that are sent.
+        #: The topics and the latest times of the jobs that are sent, except the jobs that `add_complete` counts.
         self.topics: set[str] = set()
         self.last_created_at: datetime = EARLIEST
         self.last_finished_at: datetime = EARLIEST
@@ -48,6 +50,26 @@ class EntityTotals:
             for plan in await store.plan(self._database, [job_id for ids in entities for job_id in ids.values()]):
                 self.skipped += plan.skipped
                 self._record(plan)
+
+    async def add_complete(self, selected: Mapping[str, tuple[int, int]]) -> None:
+        """Counts the entities that have no later jobs than the selected ones, so that `add` need not read their jobs.
+
+        `selected` contains the first position and the number of each entity's selected jobs. None of these jobs may
+        have been resent or erased.
+        """
+        uncounted = [key for key in selected if key not in self._sent]
+        if not uncounted:
+            return
+        await store.require_indexes(self._database)
+        sample, rest = uncounted[:_SAMPLE_SIZE], uncounted[_SAMPLE_SIZE:]
+        for keys in (sample, *batched(rest, _COUNT_BATCH_SIZE, strict=False)):
+            positions, jobs = map(list, zip(*(selected[key] for key in keys), strict=True))
+            entities = {"entity_keys": list(keys), "positions": positions, "jobs": jobs}
+            complete = await self._database.fetch("resend_complete", {"destination": self._destination, **entities})
+            self._sent.update((key, selected[key]) for (key,) in complete)
+            # The check would cost more than it saves.
+            if len(complete) < len(keys) / 2:
+                return
 
     async def _count(self, first_positions: Mapping[str, int]) -> list[Row]:
         await store.require_indexes(self._database)

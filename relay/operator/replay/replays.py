@@ -18,8 +18,9 @@ from relay.operator.destinations.registry import Destinations
 from relay.operator.jobs.selection import Selection
 from relay.operator.progress import ProgressCallback, estimate_job_count, no_progress
 from relay.operator.replay.obstacles import find_obstacles, running_message
+from relay.operator.replay.selected_jobs import SelectedJobs
 from relay.replay.backfills import list_backfills
-from relay.replay.scan import scan_delivered
+from relay.replay.scan import preview_delivered
 from relay.rules.matching.topics import matching_patterns
 from relay.text.counts import pluralize
 from relay.text.times import EARLIEST, TimeRange, format_time
@@ -323,25 +324,25 @@ class Replays:
             "max_age_s": self._max_ages_s.get(plan.destination),
         }
         after, scanned, remaining = since - _MICROSECOND, _BATCH_SIZE, selection.limit
-        entities = set[str]()
+        entities, selected = set[str](), totals and SelectedJobs(totals)
         examined = batches = ordered = 0
         while scanned >= _BATCH_SIZE and remaining != 0 and batches != max_batches:
             batches += 1
-            batch = await scan_delivered(self._database, {**scan, "after": after, "left": remaining})
-            after, scanned = batch.scanned_up_to, batch.scanned
-            remaining = None if remaining is None else remaining - batch.jobs
-            plan.jobs += batch.jobs
-            plan.past_expiry += batch.past_expiry
-            plan.unsubscribed += batch.unsubscribed
-            plan.first_at, plan.last_at = plan.first_at or batch.first_at, batch.last_at or plan.last_at
-            entities.update(batch.entity_keys or ())
-            if totals and batch.ids:
-                ordered += len(batch.ids)
-                await totals.add(zip(batch.entity_keys, batch.ids, batch.positions, strict=True))
+            subtotals = await preview_delivered(self._database, {**scan, "after": after, "left": remaining})
+            scanned = sum(row.scanned for row in subtotals)
+            for row in subtotals:
+                after = max(after, row.scanned_up_to or after)
+                remaining = None if remaining is None else remaining - row.jobs
+                _add_subtotal(plan, row)
+                entities.update(row.entity_keys or ())
+                ordered += len(row.ids or ())
+            if selected:
+                await selected.add(subtotals)
             examined += scanned
             on_progress(examined)
         plan.entities = len(entities)
-        if totals:
+        if totals and selected:
+            await selected.flush()
             plan.skipped, plan.later_jobs = totals.skipped, max(0, totals.jobs - ordered + totals.skipped)
             plan.jobs += plan.later_jobs - plan.skipped
         return after if scanned >= _BATCH_SIZE and remaining != 0 else None
@@ -353,6 +354,16 @@ class Replays:
             finishing += (await resends.plan_stop(self._database, [row.id for row in rows], dry_run=True)).finishing
             page["after"] = rows[-1].entity_key
         return finishing
+
+
+def _add_subtotal(plan: Plan, row: Row) -> None:
+    """Adds a row of `preview_delivered` to the plan."""
+    plan.jobs += row.jobs
+    plan.past_expiry += row.past_expiry
+    plan.unsubscribed += row.unsubscribed
+    if row.jobs:
+        plan.first_at = min(row.first_at, plan.first_at or row.first_at)
+        plan.last_at = max(row.last_at, plan.last_at or row.last_at)
 
 
 def _exceeds(totals: EntityTotals, topic: str | None, until: datetime | None) -> bool:

@@ -281,12 +281,16 @@ CASES = {
     "prune_jobs": given("prune_jobs", {"age_s": 86_400.0, "limit": 10, "after": None, "ahead_s": 0.0}),
     "replay_scan": given("replay_scan", {**SCAN, "ids": None}),
     "replay_scan, added": given("replay_scan", {**SCAN, "ids": None, "replay_id": 1}),
+    "replay_count": given("replay_count", {**SCAN, "ids": None}),
     "replay_range_size": given("replay_range_size", {"since": EARLIEST, "until": LATEST, "cap": 64}),
     "oldest_done": given("oldest_done", {}),
     "replay_next": given("replay_next", {"after": 0, "cap": 64}),
     "replay_due": given("replay_due", {"id": 1, "batch_size": 64, "start_entity_key": "", "start_position": 0}),
     "resend_plan": Case("resend_plan", resend, WRITES),
     "resend_totals": given("resend_totals", {"destination": "dead", "entity_keys": ["e1"], "positions": [0]}),
+    "resend_complete": given(
+        "resend_complete", {"destination": "dead", "entity_keys": ["e1"], "positions": [0], "jobs": [1]}
+    ),
     "resend_start": Case("resend_start", resend, WRITES),
     "resend_follow": Case("resend_follow", resend, WRITES),
     "resend_stop": Case("resend_stop", resend, WRITES),

@@ -23,7 +23,7 @@ def planner(postgres, template):
 def test_entity_replay_uses_the_entity_index_and_then_the_primary_key(planner, mode, statistics):
     with planner.use_statistics(statistics):
         found = planner.explain("replay_entity", {"entity_key": "e1", "batch_size": 10}, mode)
-        scanned = planner.explain("replay_scan", {**SCAN, "ids": [1, 2]}, mode)
+        scans = [planner.explain(name, {**SCAN, "ids": [1, 2]}, mode) for name in ("replay_scan", "replay_count")]
 
     assert indexes(found) == {"job_entity"}
-    assert "job_pkey" in indexes(scanned)
+    assert all("job_pkey" in indexes(scan) for scan in scans)
