@@ -467,9 +467,6 @@ BEGIN
         IF starts_with(topic || '.', 'relay.') THEN
             RAISE EXCEPTION 'a capture cannot write the relay''s events' USING ERRCODE = 'insufficient_privilege';
         END IF;
-        IF outbox.is_capture_skipped(captured) THEN
-            RETURN 'skip';
-        END IF;
 
         -- Many clients show no hint, so the message has the statement.
         IF to_regclass('outbox.job') IS NULL THEN
@@ -477,6 +474,8 @@ BEGIN
                             'or remove all captures with DROP SCHEMA outbox_capture CASCADE',
                             coalesce(captured, written)::regclass, topic
                 USING ERRCODE = 'undefined_table';
+        ELSIF outbox.is_capture_skipped(captured) THEN
+            RETURN 'skip';
         END IF;
         IF NOT current_setting('track_counts')::boolean THEN
             wrote := NOT suspect OR EXISTS (SELECT
