@@ -57,13 +57,15 @@ _SCRIPT_HEADER = b"""\
 _WITH_QUESTION_MARKS = frozenset({1, 28})
 _QUOTED = b"DO $do$ BEGIN EXECUTE $migration$\n%b\n$migration$; END $do$;"
 # Skips a check whose tables the script has yet to create, or can read only after it has switched to the owner's role.
+# A check that passes is rolled back too, because its read locks would deadlock with a concurrent migration.
 _IF_READABLE = b"""\
 DO $early$
 BEGIN
     EXECUTE $check$
 %b
 $check$;
-EXCEPTION WHEN undefined_table OR undefined_column OR insufficient_privilege THEN
+    RAISE no_data_found;
+EXCEPTION WHEN no_data_found OR undefined_table OR undefined_column OR insufficient_privilege THEN
     NULL;
 END
 $early$"""

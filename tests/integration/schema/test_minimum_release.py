@@ -93,6 +93,16 @@ async def test_script_is_rejected_before_it_waits_for_a_producer(new_database, o
             await owner.execute(build_script(after).encode())
 
 
+@pytest.mark.parametrize("before", [89])
+async def test_script_that_waits_for_its_locks_does_not_block_a_concurrent_script(new_database, owner, before):
+    script = build_script(before).encode()
+    await owner.execute("SET lock_timeout = '1 s'")
+    async with connected(new_database) as waiting, waiting.transaction():
+        await waiting.execute(script[: script.index(b"SET LOCAL outbox.tables")])
+        await owner.execute(script)
+    assert await value(owner, "SELECT max(version) FROM outbox.migration") == load_migrations()[-1].version
+
+
 @GUARDS
 async def test_statement_in_the_error_ends_the_wait_for_a_stopped_visitor(new_database, owner, release):
     await owner.execute(VISIT, [release, "0 s"])
