@@ -67,8 +67,6 @@ BEGIN
                   AND d.refclassid IN ('pg_class'::regclass, 'pg_proc'::regclass, 'pg_operator'::regclass,
                                        'pg_type'::regclass)
                 UNION ALL
-               SELECT u.class, i.inhrelid FROM pg_inherits i WHERE u.class = 'pg_class'::regclass AND i.inhparent = u.id
-                UNION ALL
                SELECT r.tableoid, r.oid
                  FROM pg_rewrite r WHERE u.class = 'pg_class'::regclass AND r.ev_class = u.id AND r.ev_type = '1'
                 UNION ALL
@@ -76,13 +74,21 @@ BEGIN
                ) AS x (class, id)
          -- Lower OIDs are built in.
          WHERE x.id >= 16384
+    ),
+    -- Partitions can be many, and depend on nothing that their parents do not.
+    with_children (class, id, names) AS (
+        SELECT * FROM used
+         UNION
+        SELECT u.class, i.inhrelid, NULL
+          FROM with_children u JOIN pg_inherits i ON u.class = 'pg_class'::regclass AND i.inhparent = u.id
     )
-    SELECT * FROM used;
+    SELECT * FROM with_children;
 END
 $$;
 
--- Returns two hashes: of the files that contain the query's rows, and of everything else that determines its result.
--- With a tenant, a column that nothing names counts only once it is dropped, so that adding one sends customers nothing.
+-- Returns three hashes: of the files that contain the query's rows, of everything else that determines its result, and
+-- of the ignored tables, which the first two leave out. With a tenant, a column that nothing names counts only once it
+-- is dropped, so that adding one sends customers nothing.
 --
 -- locks   none: reads the catalog only.
 CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
@@ -90,11 +96,21 @@ CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
     SET search_path = pg_catalog, pg_temp
     SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
+DECLARE
+    ignored CONSTANT oid[] := ARRAY(
+        SELECT c.oid
+          FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
+          JOIN pg_namespace n ON n.nspname = (s ->> 0)::name
+         CROSS JOIN LATERAL (
+               SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = ((s ->> 1)::name, n.oid) OFFSET 0) c);
 BEGIN
     RETURN (
-        WITH used AS MATERIALIZED (SELECT * FROM outbox.query_objects(definition))
-        SELECT ARRAY[sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE f.is_file),
-                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT f.is_file)]
+        WITH used AS MATERIALIZED (
+            SELECT o.*, o.class = 'pg_class'::regclass AND o.id = ANY (ignored) AS is_ignored
+              FROM outbox.query_objects(definition) o)
+        SELECT ARRAY[sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_ignored AND f.is_file),
+                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_ignored AND NOT f.is_file),
+                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE u.is_ignored)]
           FROM used u
           LEFT JOIN LATERAL (
                SELECT * FROM pg_class o WHERE u.class = 'pg_class'::regclass AND o.oid = u.id OFFSET 0) c ON true
@@ -117,14 +133,19 @@ END
 $$;
 
 -- Returns a hash of the stored form of a view's rule or of a function. It contains OIDs, so a restore changes it.
+-- Before PostgreSQL 17, that form also contains positions in the script that created it, which are left out.
 CREATE FUNCTION outbox.code_version(class oid, id oid) RETURNS text
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    positions CONSTANT text := '(?:location|stmt_len) -?[0-9]+';
 BEGIN
     RETURN hashtextextended(CASE class
-        WHEN 'pg_rewrite'::regclass THEN (SELECT r.ev_action::text FROM pg_rewrite r WHERE r.oid = id)
-        ELSE (SELECT concat(f.prosrc, f.prosqlbody, f.proargdefaults, f.proconfig) FROM pg_proc f WHERE f.oid = id) END, 0);
+        WHEN 'pg_rewrite'::regclass
+        THEN (SELECT regexp_replace(r.ev_action, positions, '', 'g') FROM pg_rewrite r WHERE r.oid = id)
+        ELSE (SELECT concat(f.prosrc, regexp_replace(concat(f.prosqlbody, f.proargdefaults), positions, '', 'g'), f.proconfig)
+                FROM pg_proc f WHERE f.oid = id) END, 0);
 END
 $$;
 
@@ -182,7 +203,8 @@ BEGIN
     PERFORM outbox.request_comparison(own.name, 'prune')
       WHERE is_redefined AND NOT own.is_held AND outbox.is_comparing(own.name);
     -- A table that has lost its triggers may be in the middle of a rebuild. Restoring them starts a comparison.
-    IF own.fingerprint IS NOT NULL
+    -- An ignored table may be in the middle of a reload too, and nothing would report the return of its rows.
+    IF own.fingerprint IS NOT NULL AND own.fingerprint[1:2] <> fingerprint[1:2]
        AND NOT EXISTS (SELECT FROM outbox.query_triggers(own.name, own.definition) g
                         WHERE g.is_for_rows AND NOT g.is_present) THEN
         PERFORM outbox.request_comparison(own.name, 'compare');

@@ -117,6 +117,7 @@ def test_detached_rows_are_deleted_while_a_changed_query_waits(tracker: Tracker)
 def test_unrelated_migrations_start_no_comparison(tracker: Tracker):
     start(tracker)
     tracker.owner.execute("""
+        CREATE OR REPLACE VIEW base AS SELECT id FROM item;
         ALTER TABLE item ADD unused int; CREATE INDEX ON item (id); ANALYZE item; TRUNCATE three;
         CREATE OR REPLACE VIEW listed AS TABLE base; GRANT EXECUTE ON FUNCTION suffix TO PUBLIC""")
     assert not is_migrated(tracker)
@@ -133,6 +134,16 @@ def test_looking_for_migrations_waits_for_no_lock(tracker: Tracker):
 def test_table_that_is_being_rebuilt_keeps_its_documents(tracker: Tracker):
     tracker.start()
     tracker.owner.execute("ALTER TABLE issue RENAME TO old; CREATE TABLE issue (LIKE old)")
+    assert (tracker.sent(), is_migrated(tracker)) == ([], False)
+
+
+@pytest.mark.parametrize("emptying", ["TRUNCATE country", "DROP TABLE country; CREATE TABLE country (id int)"])
+def test_ignored_table_that_is_being_reloaded_keeps_its_documents(tracker: Tracker, emptying: str):
+    tracker.owner.execute("CREATE TABLE country AS SELECT 1 AS id")
+    tracker.start(
+        query="SELECT i.id FROM issue i, country", sources=[source("issue", "id")], ignored=[["app", "country"]]
+    )
+    tracker.owner.execute(emptying.encode())
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
 
