@@ -5,7 +5,7 @@
 --                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      91e30a35fb20
+-- functions:      545b3cf7384b
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
