@@ -19,7 +19,7 @@ CREATE TABLE outbox.capture_note (
 
 ALTER TABLE outbox.capture_note REPLICA IDENTITY FULL;
 CREATE INDEX capture_note_age ON outbox.capture_note (capture, noted_at);
-CREATE INDEX capture_note_skipped_delete ON outbox.capture_note (left(value, 300)) WHERE skipped = 'DELETE';
+CREATE INDEX capture_note_skipped ON outbox.capture_note (left(value, 300)) WHERE skipped IS NOT NULL AND source = '';
 
 COMMENT ON TABLE outbox.capture_note IS 'The row changes that each query capture has not handled yet.';
 

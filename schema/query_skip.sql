@@ -4,6 +4,7 @@
 --            document at the receivers. Deleting another row is not noted, so it cannot hide an ordinary delete.
 --   INSERT   A new document gets an empty digest, or its later deletion would not be sent.
 --   UPDATE   Is not noted. The digest still describes the version that the receivers have.
+--   TRUNCATE Cannot be skipped, because the rows' keys are unknown. It starts a comparison, as it does otherwise.
 --
 -- `relay migrate` installs the functions from this file.
 
@@ -25,7 +26,7 @@ END
 $$;
 
 -- Handles a trigger's row if the transaction skips `tbl` or a table that it inherits from, and returns whether it does.
--- `texts` are the row's values of `columns`, or null if they are unknown.
+-- `texts` are the row's values of `columns`. If they are null, as for a TRUNCATE, the change is not skipped.
 CREATE FUNCTION outbox.note_skipped_change(
     name text, source text, columns text[], key_columns text[], tbl oid, operation text, texts text[]
 ) RETURNS boolean
@@ -33,15 +34,12 @@ CREATE FUNCTION outbox.note_skipped_change(
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF NOT EXISTS (WITH RECURSIVE ancestor (id) AS (
+    IF texts IS NULL OR
+       NOT EXISTS (WITH RECURSIVE ancestor (id) AS (
                        SELECT tbl UNION ALL SELECT i.inhparent FROM ancestor a JOIN pg_inherits i ON i.inhrelid = a.id
                    )
                    SELECT FROM ancestor a WHERE outbox.is_capture_skipped(a.id)) THEN
         RETURN false;
-    ELSIF texts IS NULL AND key_columns <> '{}' AND operation IN ('DELETE', 'TRUNCATE') THEN
-        RAISE EXCEPTION 'the query capture "%" cannot skip this %, because it cannot read the keys of the rows of %',
-                        name, operation, source
-            USING ERRCODE = 'feature_not_supported', HINT = 'Use DELETE, and check that `relay sync` succeeds.';
     END IF;
     INSERT INTO outbox.capture_note (capture, source, column_name, value, skipped)
     SELECT name, CASE WHEN u.column_name = ANY (key_columns) THEN '' ELSE source END, u.column_name, u.value, operation
@@ -51,18 +49,32 @@ BEGIN
 END
 $$;
 
--- Returns whether the note of a document's skipped delete is still waiting. That note is committed with the delete, so
--- it is visible to any statement that follows a read in which the document was gone.
+-- Returns the waiting notes of the skipped inserts and deletes of the row that contains a document's key.
+CREATE FUNCTION outbox.skipped_notes(name text, key text)
+    RETURNS TABLE (place tid, skipped text, noted_at timestamptz)
+    LANGUAGE plpgsql STABLE ROWS 1
+    SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN QUERY
+    SELECT n.ctid, n.skipped, n.noted_at
+      FROM outbox.capture_note n
+     WHERE n.skipped IS NOT NULL AND n.source = '' AND n.column_name IS NOT NULL
+       AND left(n.value, 300) = left(key, 300) AND n.value = key
+       -- This form keeps the planner from choosing capture_note_age.
+       AND n.capture || '' = name;
+END
+$$;
+
+-- Returns whether the note of a document's skipped delete is still waiting, and no skipped insert has undone it. The
+-- note is committed with the delete, so any statement sees it after a read in which the document was gone.
 CREATE FUNCTION outbox.has_skipped_delete(name text, key text) RETURNS boolean
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN EXISTS (SELECT
-                     FROM outbox.capture_note n
-                    WHERE n.skipped = 'DELETE' AND left(n.value, 300) = left(key, 300) AND n.value = key
-                      -- This form keeps the planner from choosing capture_note_age.
-                      AND n.capture || '' = name);
+    RETURN (SELECT n.skipped = 'DELETE'
+              FROM outbox.skipped_notes(name, key) n ORDER BY n.noted_at DESC LIMIT 1) IS TRUE;
 END
 $$;
 
@@ -75,10 +87,23 @@ DECLARE
     batch record;
     reply record;
 BEGIN
+    -- After a row is reloaded, its document can be gone only through a later change, which the earlier delete must not
+    -- hide. Notes are not handled in order, so whichever of the two is handled first cancels the delete.
+    DELETE FROM outbox.capture_note d
+     WHERE d.ctid = ANY (ARRAY(SELECT w.place
+                                 FROM unnest(notes) n, outbox.skipped_notes(own.name, n.value) w
+                                WHERE n.skipped = 'INSERT' AND n.source = '' AND n.column_name IS NOT NULL
+                                  AND w.skipped = 'DELETE' AND w.noted_at < n.noted_at));
     FOR batch IN
         SELECT n.skipped, n.source = '' AS has_keys, min(n.noted_at) AS oldest_at, array_agg(DISTINCT n.value) AS keys,
                jsonb_agg(jsonb_build_array(n.source, n.column_name, n.value)) AS changes
-          FROM unnest(notes) n
+          FROM (SELECT u.*, max(u.noted_at) FILTER (WHERE u.source = '' AND u.column_name IS NOT NULL)
+                                OVER (PARTITION BY u.value) AS latest_at
+                  FROM unnest(notes) u) n
+         WHERE n.skipped = 'INSERT'
+            OR n.noted_at = n.latest_at
+               AND NOT EXISTS (SELECT FROM outbox.skipped_notes(own.name, n.value) w
+                                WHERE w.skipped = 'INSERT' AND w.noted_at > n.noted_at)
          GROUP BY 1, 2
     LOOP
         reply := outbox.call_query_reader(

@@ -1,7 +1,6 @@
 """`outbox.skip_capture` on the sources of a query capture, as when a tenant moves between databases."""
 
 import pytest
-from psycopg.errors import FeatureNotSupported
 
 from tests.support.schema.tracker import Tracker, source
 
@@ -66,6 +65,23 @@ def test_document_that_returns_after_a_skipped_delete_can_be_deleted(tracker: Tr
     assert tracker.sent() == ["deleted 1"]
 
 
+@pytest.mark.parametrize("batch_size", [1, 2, 4, 500])
+@pytest.mark.parametrize("removal", ["DELETE FROM issue WHERE id = 1", "UPDATE issue SET repo_id = 2 WHERE id = 1"])
+def test_unhandled_reload_does_not_hide_an_ordinary_removal(tracker: Tracker, removal: str, batch_size: int):
+    tracker.start()
+    tracker.admin.execute("UPDATE outbox.query_capture SET batch_size = %s", [batch_size])
+    tracker.writer.execute("UPDATE label SET id = id; UPDATE label SET id = id")
+    skip(tracker, "DELETE FROM issue WHERE id = 1; INSERT INTO issue VALUES (1, 1, 'first')")
+    tracker.writer.execute(removal.encode())
+    assert tracker.sent() == ["deleted 1"]
+
+
+def test_skipped_delete_after_an_unhandled_reload_sends_nothing(tracker: Tracker):
+    tracker.start()
+    skip(tracker, "DELETE FROM issue; INSERT INTO issue VALUES (1, 1, 'first'); DELETE FROM issue")
+    assert (tracker.sent(), compared(tracker)) == ([], [])
+
+
 def test_skipped_insert_does_not_hide_a_document_from_the_first_comparison(tracker: Tracker):
     tracker.apply()
     tracker.scan()
@@ -89,10 +105,10 @@ def test_skip_covers_partitions_and_a_key_whose_json_text_differs(tracker: Track
     assert (tracker.sent(), compared(tracker)) == ([], [])
 
 
-def test_skipped_truncate_of_the_keys_table_is_rejected(tracker: Tracker):
+def test_skipped_truncate_and_reload_sends_only_the_differences(tracker: Tracker):
     tracker.start()
-    with pytest.raises(FeatureNotSupported, match="cannot skip this TRUNCATE"):
-        skip(tracker, "TRUNCATE issue")
+    skip(tracker, "TRUNCATE issue; INSERT INTO issue VALUES (1, 1, 'first')")
+    assert tracker.sent() == ["deleted 2"]
 
 
 def test_only_the_owner_of_a_source_can_skip_it(tracker: Tracker):
