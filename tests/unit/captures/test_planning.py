@@ -38,6 +38,7 @@ CASES = {
     "identical but a column is gone": ({}, {}, {"columns": ["id"]}, "missing_column", "missing_column"),
     "identical but no tenant column": ({"tenant": "team"}, {"tenant": "team"}, {}, "missing_column", "missing_column"),
     "renamed tenant": ({"tenant": "org"}, {"tenant": "team"}, {}, "change", "needs_sync"),
+    "another tenant after a rename": ({"tenant": "status"}, {"tenant": "team"}, {}, "needs_option", "needs_sync"),
     "no table": ({}, {"state": "gone"}, {"id": None}, "missing_table", "missing_table"),
     "lost": ({}, {"state": "lost"}, BARE, "restore", "restore"),
     "lost and different": (WITH_EMAIL, {"state": "lost"}, BARE, "change", "restore needs_sync"),
