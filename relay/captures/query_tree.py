@@ -6,7 +6,7 @@ pg_depend would be simpler, but it omits built-in functions, and does not say ho
 import itertools
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 type _Node = dict[str, Any]
@@ -37,9 +37,15 @@ class _Scope(NamedTuple):
 
 
 class QueryTree:
-    """The analysis of the view `view`. `views` and `bodies` have the trees of the views and functions to look into."""
+    """The analysis of the view `view`. `views` and `bodies` have the trees of the views and functions to look into.
 
-    def __init__(self, view: int, tree: str, views: Mapping[int, str], bodies: Mapping[int, str]) -> None:
+    `equalities` are the OIDs of the `=` operators. A condition such as `<>` filters rows, but is not a join.
+    """
+
+    def __init__(
+        self, view: int, tree: str, views: Mapping[int, str], bodies: Mapping[int, str], equalities: Collection[int]
+    ) -> None:
+        self._equalities = equalities
         self._views, self._bodies, self._numbers = views, bodies, itertools.count(RESULT + 1)
         self._equal: dict[Term, set[Term]] = {}
         self._copied_from: dict[Term, Term | None] = {}
@@ -103,7 +109,7 @@ class QueryTree:
                 self._walk_query(node, next(self._numbers), scopes)
             elif node["type"] == "SQLVALUEFUNCTION":
                 self.reads_clock |= int(node[":op"]) <= _LAST_CLOCK_OP
-            elif node["type"] == "OPEXPR":
+            elif node["type"] == "OPEXPR" and int(node[":opno"]) in self._equalities:
                 self._join(*(_term(each, scopes) for each in node[":args"]))
             for function in {int(node[field]) for field in _FUNCTION_FIELDS if field in node} - self.functions:
                 self.functions.add(function)

@@ -70,6 +70,7 @@ class ParsedQuery:
     code_digest: str | None
     columns: Sequence[tuple[str, str | None]]
     structured_columns: Sequence[str]
+    equalities: Sequence[int]
     relations: Mapping[int, Relation]
     functions: Mapping[int, Function]
 
@@ -100,7 +101,7 @@ class _Checker:
             if each.kind == "v" and each.tree and each.table not in declared.ignored
         }
         bodies = {each.id: each.tree for each in parsed.functions.values() if each.tree}
-        self._tree = QueryTree(parsed.view, parsed.tree, views, bodies)
+        self._tree = QueryTree(parsed.view, parsed.tree, views, bodies, parsed.equalities)
         self._functions = [parsed.functions[each] for each in sorted(self._tree.functions) if each]
         self._names = [name for name, _ in parsed.columns]
         key = self._names.index(declared.key) + 1 if declared.key in self._names else 0

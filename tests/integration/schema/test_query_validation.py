@@ -85,6 +85,7 @@ CORRECT = [
      {"app.issue": ["id", {"repo_id": "app.issue.repo_id"}]}),
     ("SELECT i.id::text FROM issue i JOIN comment c ON c.issue_id::numeric = i.id AND c.body = i.title", COMMENTS),
     ("SELECT id FROM issue i WHERE id IN (SELECT issue_id FROM comment c WHERE c.body = i.title)", COMMENTS),
+    ("SELECT id FROM issue i WHERE id IN (SELECT issue_id FROM comment c WHERE c.id <> i.id)", COMMENTS),
     ("SELECT coalesce(i.id, c.issue_id) AS id FROM issue i FULL JOIN comment c ON c.issue_id = i.id", COMMENTS),
     ("SELECT id, pure(id), comments(id), concat(title, views), current_user FROM issue", COMMENTS),
     ("SELECT id, to_char(at, 'YYYY'), age(at, '2020-01-01'::date) FROM event_low", {"app.event": "id"}),

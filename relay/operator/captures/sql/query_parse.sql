@@ -54,6 +54,7 @@ BEGIN
                                 UNION ALL
                                SELECT coalesce(pg_get_function_sqlbody(f.oid), f.prosrc)
                                  FROM used u JOIN pg_proc f ON (f.tableoid, f.oid) = (u.class, u.id)) AS c (code)),
+                   'equalities', ARRAY(SELECT o.oid::bigint FROM pg_operator o WHERE o.oprname = '='),
                    'structured_columns', ARRAY(
                        SELECT a.attname
                          FROM pg_attribute a
