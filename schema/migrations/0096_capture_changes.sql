@@ -5,7 +5,7 @@
 --                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      cae3c20ce80e
+-- functions:      000000000000
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped ON outbox.capture_note (left(value, 300)) WHERE skipped IS NOT NULL AND source = '';
@@ -50,6 +50,6 @@ REVOKE EXECUTE ON FUNCTION
     outbox.names_in_sql, outbox.query_objects, outbox.query_fingerprint, outbox.code_version, outbox.query_code,
     outbox.follow_migrations, outbox.check_no_migration, outbox.migrated_captures, outbox.is_rename, outbox.is_comparing
   FROM PUBLIC;
-GRANT EXECUTE ON FUNCTION outbox.migrated_captures TO outbox_relay;
+GRANT EXECUTE ON FUNCTION outbox.migrated_captures TO outbox_relay, outbox_reader;
 ALTER TABLE outbox.query_capture ADD COLUMN error_state text;
 ALTER TABLE outbox.capture_scan ADD COLUMN error_state text;

@@ -312,6 +312,11 @@ class TestCheckOfAFailingQuery:
         shop.admin.execute("DELETE FROM outbox.replica")
         assert await self.levels(deployment) == ["warning"]
 
+    async def test_warns_if_a_migration_may_have_fixed_the_query(self, deployment: Deployment, shop: Shop):
+        self.break_query(shop)
+        shop.owner.execute("ALTER TABLE issue RENAME subject TO title")
+        assert await self.levels(deployment) == ["warning"]
+
     async def test_warns_after_a_lock_timeout(self, deployment: Deployment, shop: Shop):
         shop.owner.execute("UPDATE issue SET title = 'new'")
         with shop.owner.transaction(), shop.admin.transaction():
