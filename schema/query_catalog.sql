@@ -98,11 +98,15 @@ CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
 AS $$
 DECLARE
     ignored CONSTANT oid[] := ARRAY(
-        SELECT c.oid
-          FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
-          JOIN pg_namespace n ON n.nspname = (s ->> 0)::name
-         CROSS JOIN LATERAL (
-               SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = ((s ->> 1)::name, n.oid) OFFSET 0) c);
+        WITH RECURSIVE member (id) AS (
+            SELECT c.oid
+              FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
+              JOIN pg_namespace n ON n.nspname = (s ->> 0)::name
+             CROSS JOIN LATERAL (
+                   SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = ((s ->> 1)::name, n.oid) OFFSET 0) c
+             UNION
+            SELECT i.inhrelid FROM member m JOIN pg_inherits i ON i.inhparent = m.id)
+        SELECT m.id FROM member m);
 BEGIN
     RETURN (
         WITH used AS MATERIALIZED (

@@ -147,6 +147,17 @@ def test_ignored_table_that_is_being_reloaded_keeps_its_documents(tracker: Track
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
 
+def test_ignored_partitioned_table_that_is_being_reloaded_keeps_its_documents(tracker: Tracker):
+    tracker.owner.execute("""
+        CREATE TABLE country (id int) PARTITION BY LIST (id);
+        CREATE TABLE any_country PARTITION OF country DEFAULT; INSERT INTO country VALUES (1)""")
+    tracker.start(
+        query="SELECT i.id FROM issue i, country", sources=[source("issue", "id")], ignored=[["app", "country"]]
+    )
+    tracker.owner.execute("TRUNCATE country")
+    assert (tracker.sent(), is_migrated(tracker)) == ([], False)
+
+
 def correct_after_rename(tracker: Tracker, rename: str, title: str = "i.title") -> None:
     migration, old, new, renamed = RENAMES[rename]
     tracker.start(tenant="repository")
