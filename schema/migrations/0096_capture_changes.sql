@@ -5,7 +5,7 @@
 --                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      000000000000
+-- functions:      215202e77b58
 
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped ON outbox.capture_note (left(value, 300)) WHERE skipped IS NOT NULL AND source = '';
