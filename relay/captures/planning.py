@@ -106,10 +106,7 @@ def _find_widening(
     if record.state != "removed" and (omitted := _find_omitted(declared, recorded)):
         # With returning columns, the file probably predates their removal, and a rollback has to complete.
         return Obstacle("needs_option" if returning else "rejected", messages.option_omitted(declared, omitted))
-    is_rename = isinstance(record, CaptureRecord) and table_planning.may_be_renamed_tenant(
-        declared.tenant, record, facts.tables[declared.table]
-    )
-    if record.state != "removed" and not is_rename and recorded.tenant not in {None, declared.tenant}:
+    if record.state != "removed" and recorded.tenant not in {None, declared.tenant}:
         return Obstacle("needs_option", messages.tenant_changed(declared, recorded.tenant))
     return Obstacle("needs_option", messages.columns_returning(declared, returning)) if returning else None
 

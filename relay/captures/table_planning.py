@@ -33,13 +33,6 @@ def compare(declared: DeclaredCapture, facts: CaptureFacts) -> tuple[Step, Captu
     return replace(step, action="change" if record.key != table.key or table.is_renamed else "keep"), record
 
 
-def may_be_renamed_tenant(name: str | None, record: CaptureRecord, table: TableFacts) -> bool:
-    """Whether `name` can be the new name of the tenant column, and not another column that an outdated file chose."""
-    recorded = record.declared
-    known = (*record.key, *(recorded.columns or ()), *(recorded.changed or ()), *(recorded.as_text or ()))
-    return recorded.tenant not in table.columns and name not in known
-
-
 def find_mistake(declared: DeclaredCapture, table: TableFacts) -> Obstacle | None:
     """Finds the common reasons for which outbox.capture fails, so that they need no lock and show in a dry run."""
     named = [*(declared.columns or ()), *(declared.changed or ()), *(declared.as_text or ()), declared.tenant]

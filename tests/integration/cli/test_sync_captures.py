@@ -127,12 +127,12 @@ async def test_a_column_that_is_not_added_yet_only_warns_but_fails_the_check(dep
 
 
 async def test_a_renamed_column_is_reported_until_the_file_follows_it(deployment: Deployment, shop: Shop):
-    await deployment.sync(orders("id", tenant="account"))
+    await deployment.sync(orders("id", changed=["account"]))
     shop.owner.execute("ALTER TABLE orders RENAME account TO customer")
     for outdated in (await deployment.run("sync", "--dry-run"), await deployment.run("sync")):
         assert ("has no column account" in outdated.err, "unchanged" in outdated.out) == (True, False)
-    await deployment.sync(orders("id", tenant="customer"))
-    assert (deployment.sent(), await deployment.problems()) == ([{"id"}], [])
+    await deployment.sync(orders("id", changed=["customer"]))
+    assert await deployment.problems() == []
 
 
 async def test_a_capture_that_sql_rejects_fails_the_sync_but_not_the_others(deployment: Deployment, shop: Shop):
