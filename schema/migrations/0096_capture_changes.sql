@@ -1,4 +1,4 @@
--- Lets query captures follow changes to their sources' definitions.
+-- Lets query captures follow the application's migrations and outbox.skip_capture.
 --
 -- why:            replacing a column or detaching a partition fires no trigger, and left documents stale
 -- locks:          ACCESS EXCLUSIVE on outbox.capture_note, outbox.capture_scan and outbox.query_capture, and SHARE ROW
@@ -7,6 +7,12 @@
 -- transaction:    one
 -- functions:      215202e77b58
 
+-- squawk-ignore-file ban-drop-function, require-concurrent-index-creation
+
+ALTER TABLE outbox.query_capture
+    ADD COLUMN fingerprint numeric[], ADD COLUMN code jsonb NOT NULL DEFAULT '{}', ADD COLUMN error_state text;
+ALTER TABLE outbox.capture_scan ADD COLUMN error_state text;
+-- The table is small, because replicas delete each note within seconds.
 ALTER TABLE outbox.capture_note ADD COLUMN skipped text;
 CREATE INDEX capture_note_skipped ON outbox.capture_note (left(value, 300)) WHERE skipped IS NOT NULL AND source = '';
 
@@ -30,7 +36,6 @@ CREATE FUNCTION outbox.close_schema(name text) RETURNS void LANGUAGE plpgsql AS 
 CREATE FUNCTION outbox.is_query_reader(function oid) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.lock_query_reader(name text, login text) RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 REVOKE EXECUTE ON FUNCTION outbox.close_schema, outbox.is_query_reader, outbox.lock_query_reader FROM PUBLIC;
-ALTER TABLE outbox.query_capture ADD COLUMN fingerprint numeric[], ADD COLUMN code jsonb NOT NULL DEFAULT '{}';
 
 CREATE FUNCTION outbox.names_in_sql(code text) RETURNS name[] LANGUAGE plpgsql AS 'BEGIN END';
 CREATE FUNCTION outbox.query_objects(definition jsonb) RETURNS TABLE (class oid, id oid, names name[])
@@ -51,5 +56,3 @@ REVOKE EXECUTE ON FUNCTION
     outbox.follow_migrations, outbox.check_no_migration, outbox.migrated_captures, outbox.is_rename, outbox.is_comparing
   FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox.migrated_captures TO outbox_relay, outbox_reader;
-ALTER TABLE outbox.query_capture ADD COLUMN error_state text;
-ALTER TABLE outbox.capture_scan ADD COLUMN error_state text;
