@@ -72,7 +72,8 @@ async def test_broken_capture_and_blocked_scan_keep_nothing_running(mode, receiv
     replica = await mode.start()
     assert "title" in (await replica.event("capture_failed"))["why"]
     if mode.name == "run":
-        assert await replica.ended() == 0
+        assert await replica.ended() == 3
+        assert "the query capture issues is failing" in replica.stray.pop()
     else:
         await eventually(lambda: replica.logged("database_asleep"))
     assert await value(connection, "SELECT count(*) FROM outbox.capture_note") == 3
