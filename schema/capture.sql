@@ -586,11 +586,15 @@ CREATE FUNCTION outbox.close_schema(name text) RETURNS void
     LANGUAGE plpgsql
     SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    strangers CONSTANT text := (
+        SELECT string_agg(CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END, ', ')
+          FROM pg_namespace n, aclexplode(n.nspacl) a
+         WHERE n.nspname = name AND a.grantee <> n.nspowner);
 BEGIN
-    EXECUTE format('REVOKE ALL ON SCHEMA %I FROM %s CASCADE', name,
-                   (SELECT concat_ws(', ', 'PUBLIC', string_agg(a.grantee::regrole::text, ', '))
-                      FROM pg_namespace n, aclexplode(n.nspacl) a
-                     WHERE n.nspname = name AND a.grantee NOT IN (0, n.nspowner)));
+    IF strangers IS NOT NULL THEN
+        EXECUTE format('REVOKE ALL ON SCHEMA %I FROM %s CASCADE', name, strangers);
+    END IF;
 END
 $$;
 

@@ -143,7 +143,7 @@ CREATE FUNCTION outbox.code_version(class oid, id oid) RETURNS text
     SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    positions CONSTANT text := '(?:location|stmt_len) -?[0-9]+';
+    positions CONSTANT text := '(location|stmt_len) -?[0-9]+';
 BEGIN
     RETURN hashtextextended(CASE class
         WHEN 'pg_rewrite'::regclass
@@ -264,7 +264,7 @@ BEGIN
                    -- The query's literals, operators, function names and reserved words.
                    SELECT m[1]
                      FROM regexp_matches(d ->> 'query', $r$'[^']*'|"[^"]*"|[\w$]+\(?|[^\s.]$r$, 'g') m
-                    WHERE m[1] !~ '^("|[[:alpha:]_][\w$]*$)'
+                    WHERE m[1] !~ $r$^("|[[:alpha:]_][\w$]*$)$r$
                        OR lower(m[1]) IN (SELECT k.word FROM pg_get_keywords() k
                                            WHERE k.catcode IN ('R', 'T') AND k.word <> 'as'))))
           FROM unnest(ARRAY[earlier.definition, definition]) d) = 1 THEN

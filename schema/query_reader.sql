@@ -25,6 +25,7 @@ $$;
 CREATE FUNCTION outbox.is_query_reader(function oid) RETURNS boolean
     LANGUAGE plpgsql STABLE
     SET search_path = pg_catalog, pg_temp
+    SET quote_all_identifiers = off
 AS $$
 BEGIN
     RETURN EXISTS (SELECT

@@ -5,7 +5,7 @@
 --                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      215202e77b58
+-- functions:      9b7283b8f6d8
 
 -- squawk-ignore-file ban-drop-function, require-concurrent-index-creation
 

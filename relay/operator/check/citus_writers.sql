@@ -4,7 +4,7 @@
 -- locks   none: reads the catalog only, and needs no privilege.
 -- order   by name.
 WITH writer AS (
-    SELECT p.oid FROM pg_proc p WHERE p.prosrc ~* '\moutbox"?\."?(job|enqueue_ordered|schedule|unschedule)\M'
+    SELECT p.oid FROM pg_proc p WHERE p.prosrc ~* $re$\moutbox"?\."?(job|enqueue_ordered|schedule|unschedule)\M$re$
 )
 SELECT CASE WHEN t.tgenabled NOT IN ('O', 'A') THEN 'disabled'
             WHEN s.copies > 1 THEN 'replicated'

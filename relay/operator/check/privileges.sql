@@ -2,7 +2,7 @@
 --
 -- locks   none.
 WITH needed AS (
-    SELECT regexp_replace(replace(t.privileges, ' ', ', '), ', (\w+)$', ' and \1') || ' on outbox.' || t.name AS what,
+    SELECT regexp_replace(replace(t.privileges, ' ', ', '), ', ([A-Z]+)$', E' and \\1') || ' on outbox.' || t.name AS what,
            (SELECT bool_and(has_table_privilege('outbox.' || t.name, p.privilege))
               FROM string_to_table(t.privileges, ' ') AS p (privilege)) AS granted
       FROM (VALUES ('job', 'SELECT UPDATE DELETE'),

@@ -75,6 +75,9 @@ VALUES = {
     "parallel_setup_cost": ("100",),  # with 0, every catalog query starts workers and a round takes minutes
     "parallel_tuple_cost": ("0",),
     "plan_cache_mode": ("force_custom_plan", "force_generic_plan"),
+    "plpgsql.extra_errors": ("all",),
+    "plpgsql.extra_warnings": ("none", "all"),
+    "plpgsql.variable_conflict": ("use_column", "use_variable"),
     "random_page_cost": ("1000", "0"),
     "recursive_worktable_factor": ("1000000", "0.001"),
     "restrict_nonsystem_relation_kind": ("foreign-table",),

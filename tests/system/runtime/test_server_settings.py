@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import uuid
 
 import psycopg
@@ -11,10 +12,12 @@ from psycopg.conninfo import make_conninfo
 
 from relay.local.sandbox import Sandbox
 from relay.multidb.listing import read_list
+from tests.support.databases import run
 from tests.support.installation import Installation
 from tests.support.markdown import text
 from tests.support.pooler import pgbouncer
 from tests.support.queries import Connection, rows
+from tests.support.schema.tracker import sale_capture
 from tests.support.waiting import WAIT_TIMEOUT_S, eventually
 from tests.system.runtime.server_settings import ROUNDS, TIMEOUT_S, settings_for_round
 from tools.public_api import commands
@@ -109,10 +112,28 @@ async def test_migration_replica_listener_and_commands_work_with_unusual_setting
         await outbox.wait_for(RUNNING_REPLAYS)
         outbox.configure("archive")
         await connection.execute(TABLES)
+        await connection.execute(sale_capture("sales"))
         await run_as_recorded(outbox, commands.LAST)
         assert await replica.stop() == 0
     for trouble in ("database_away", "listen_away", "listen_hears_nothing", "library"):
         assert replica.logged(trouble) == []
+
+
+async def test_query_capture_works_with_unusual_settings(dsns, sandbox, new_database, tmp_path, receiver):
+    dsn, direct = dsns
+    items = {"query": "SELECT id, name FROM public.item", "key": "id", "sources": {"public.item": "id"}}
+    async with Installation(sandbox, tmp_path, dsn) as installation:
+        await run(new_database, "CREATE TABLE public.item (id int PRIMARY KEY, name text)")
+        installation.groups = {"database": {"listen_dsn": direct}, "captures": {"items": items}}
+        installation.configure({"search": {"url": receiver.url(), "topics": ["items.*"]}})
+        await installation.succeed("migrate")
+        await installation.succeed("sync")
+        await installation.start()
+        async with await Connection.connect(direct, autocommit=True, client_encoding="UTF8") as application:
+            await application.execute("SET default_transaction_read_only = off; SET statement_timeout = 0")
+            await application.execute("INSERT INTO public.item VALUES (1, 'Grüße ☃')")
+        await receiver.wait_until(bool)
+    assert json.loads(receiver.arrivals[0].body) == {"id": 1, "name": "Grüße ☃"}
 
 
 async def test_database_list_query_works_with_unusual_settings(dsns):

@@ -15,7 +15,7 @@ WITH RECURSIVE parsed (result) AS (
                 ELSE (SELECT f.prosqlbody::text FROM pg_proc f WHERE f.oid = x.id) END
       FROM used u,
            LATERAL (SELECT m[1] = 'relid', m[2]::oid
-                      FROM regexp_matches(u.tree, ' :(relid|funcid|opfuncid|aggfnoid|winfnoid|tsmhandler) (\d+)', 'g') m
+                      FROM regexp_matches(u.tree, ' :(relid|funcid|opfuncid|aggfnoid|winfnoid|tsmhandler) ([0-9]+)', 'g') m
                      UNION
                     SELECT true, i.inhrelid FROM pg_inherits i WHERE u.is_relation AND i.inhparent = u.id
            ) AS x (is_relation, id)
