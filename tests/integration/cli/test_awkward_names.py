@@ -20,7 +20,7 @@ async def test_column_name_with_a_colon_appears_intact_in_a_problem_reported_by_
     status = await relay("status", "--json", RELAY_DATABASE_DSN=shop.dsn)
     [found] = [each for each in status.json["findings"] if each["code"] == "capture_broken"]
     assert found["cause"] == 'app.orders has no column "Total: net", which its capture refers to'
-    assert found["remedy"].startswith("capture the table again")
+    assert found["remedy"].startswith("correct the columns in the configuration")
 
 
 @pytest.mark.parametrize("name", ["a: b", "`relay job list`", "two\nlines \\ \u200b"])
