@@ -79,17 +79,19 @@ async def test_page_and_api_show_a_query_capture_with_its_error_and_progress(sho
     tracker = Tracker(shop)
     tracker.owner.execute('ALTER TABLE issue RENAME title TO "<b>"')
     tracker.start(query=ISSUE_QUERY.replace("i.title", 'i."<b>"'))
-    tracker.owner.execute('ALTER TABLE issue RENAME "<b>" TO title; UPDATE issue SET views = 1')
-    tracker.refresh()
     async with (
         multidb_site({"": shop.dsn}) as found,
         found.browser() as viewer,
         found.api_client(TOKENS["viewer"]) as program,
     ):
         await log_in(viewer, TOKENS["viewer"])
+        # The rename starts another comparison, so check the first one's progress now.
+        assert "comparison: 3 documents read, 2 events queued" in (await viewer.get("/admin/captures")).text
+        tracker.owner.execute('ALTER TABLE issue RENAME "<b>" TO title; UPDATE issue SET views = 1')
+        tracker.refresh()
         page = (await viewer.get("/admin/captures")).text
         [query] = (await program.get("/admin/api/v1/captures")).json()["queries"]
     assert ([each["kind"] for each in query["problems"]], query["subscribers"]) == (["failing"], ["search"])
     assert "<b>" not in page
-    for shown in ("i.&lt;b&gt; does not exist", "app.issue_label", "comparison: 3 documents read, 2 events queued"):
+    for shown in ("i.&lt;b&gt; does not exist", "app.issue_label"):
         assert shown in page
