@@ -33,8 +33,9 @@ STATEMENTS = {
     "cascade_update": "UPDATE accounts SET id = -1 - id WHERE id IN (%(account)s, -1 - %(account)s)",
     "cascade_delete": "WITH gone AS (DELETE FROM accounts WHERE id = -1 - %(account)s RETURNING id) "
     "INSERT INTO accounts SELECT -1 - id FROM gone",
+    # A REPEATABLE READ transaction sees an id twice if it reuses one that another transaction has since given up.
     "insert_line": "INSERT INTO lines (order_id, shelf) "
-    "SELECT id, %(shelf)s FROM orders WHERE id IN (%(id)s, %(other)s) "
+    "SELECT DISTINCT id, %(shelf)s FROM orders WHERE id IN (%(id)s, %(other)s) "
     "ON CONFLICT (order_id, shelf) DO UPDATE SET quantity = %(n)s",
     "update_partition": "UPDATE lines_0 SET quantity = %(n)s WHERE order_id IN (%(id)s, %(other)s)",
     "move_line": "UPDATE lines SET shelf = %(shelf)s WHERE order_id = %(id)s AND shelf <> %(shelf)s",
