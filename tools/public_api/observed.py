@@ -20,6 +20,7 @@ from tools.public_api.outbox import Outbox
 # The scenario always causes these log events. Other events depend on timing, so their fields are not recorded here.
 _LOGGED = ("replica_started", "job_dead", "replica_stopped")
 RUNNING_REPLAYS = "SELECT id FROM outbox.replay WHERE ended_at IS NULL"
+_RUNNING_SNAPSHOTS = "SELECT capture FROM outbox.capture_scan WHERE kind = 'snapshot' AND finished_at IS NULL"
 _SET_FAILING = "UPDATE outbox.destination SET failing = %s, failing_since = now(), failing_why = '' WHERE name = 'mail'"
 # No destination subscribes to the events of the table `unwanted`, so its capture reports a problem.
 TABLES = """
@@ -85,6 +86,8 @@ async def _operate(outbox: Outbox) -> set[str]:
         outbox.configure("archive")
         await outbox.connection.execute(TABLES)
         await outbox.connection.execute(sale_capture("sales"))
+        found |= await commands.run(outbox, commands.AFTER_REPLAYS)
+        await outbox.wait_for(_RUNNING_SNAPSHOTS)
         return found | await commands.run(outbox, commands.LAST) | await web.request(server.LAST)
 
 
