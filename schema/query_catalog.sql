@@ -97,16 +97,30 @@ CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
     SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
+    -- The ignored relations with their partitions and the tables of their views, unless those belong to a source.
     ignored CONSTANT oid[] := ARRAY(
-        WITH RECURSIVE member (id) AS (
-            SELECT c.oid
-              FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
-              JOIN pg_namespace n ON n.nspname = (s ->> 0)::name
+        WITH RECURSIVE member (id, is_source) AS (
+            SELECT c.oid, t.is_source
+              FROM (SELECT s ->> 0, s ->> 1, false FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
+                     UNION ALL
+                    SELECT s ->> 'schema', s ->> 'table', true
+                      FROM jsonb_array_elements(definition -> 'sources') s WHERE definition #> '{ignored,0}' IS NOT NULL
+                   ) AS t (schema, name, is_source)
+              JOIN pg_namespace n ON n.nspname = t.schema::name
              CROSS JOIN LATERAL (
-                   SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = ((s ->> 1)::name, n.oid) OFFSET 0) c
+                   SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = (t.name::name, n.oid) OFFSET 0) c
              UNION
-            SELECT i.inhrelid FROM member m JOIN pg_inherits i ON i.inhparent = m.id)
-        SELECT m.id FROM member m);
+            SELECT x.id, m.is_source
+              FROM member m
+             CROSS JOIN LATERAL (
+                   SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = m.id
+                    UNION ALL
+                   SELECT d.refobjid
+                     FROM pg_rewrite r JOIN pg_depend d ON (d.classid, d.objid) = (r.tableoid, r.oid)
+                    WHERE NOT m.is_source AND r.ev_class = m.id AND r.ev_type = '1'
+                      AND d.refclassid = 'pg_class'::regclass
+                   OFFSET 0) AS x (id))
+        SELECT m.id FROM member m GROUP BY m.id HAVING NOT bool_or(m.is_source));
 BEGIN
     RETURN (
         WITH used AS MATERIALIZED (

@@ -5,7 +5,7 @@
 --                 EXCLUSIVE on outbox.job and outbox.replica, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      9b7283b8f6d8
+-- functions:      1879fd2c1fa4
 
 -- squawk-ignore-file ban-drop-function, require-concurrent-index-creation
 

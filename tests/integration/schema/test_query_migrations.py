@@ -158,6 +158,23 @@ def test_ignored_partitioned_table_that_is_being_reloaded_keeps_its_documents(tr
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
 
+def test_ignored_view_whose_table_is_being_reloaded_keeps_its_documents(tracker: Tracker):
+    tracker.owner.execute("CREATE TABLE country AS SELECT 1 AS id; CREATE VIEW place AS TABLE country")
+    tracker.start(query="SELECT i.id FROM issue i, place", sources=[source("issue", "id")], ignored=[["app", "place"]])
+    tracker.owner.execute("TRUNCATE country")
+    assert (tracker.sent(), is_migrated(tracker)) == ([], False)
+
+
+@pytest.mark.parametrize(
+    "cover", ["CREATE VIEW cover AS SELECT FROM issue", "CREATE TABLE cover (); ALTER TABLE issue INHERIT cover"]
+)
+def test_source_under_an_ignored_view_or_parent_follows_its_migrations(tracker: Tracker, cover: str):
+    tracker.owner.execute(cover.encode())
+    tracker.start(query="SELECT id, title FROM issue", sources=[source("issue", "id")], ignored=[["app", "cover"]])
+    tracker.owner.execute("ALTER TABLE issue ALTER title TYPE text USING CASE id WHEN 1 THEN 'x' ELSE title END")
+    assert tracker.sent() == ["updated 1"]
+
+
 def correct_after_rename(tracker: Tracker, rename: str, title: str = "i.title") -> None:
     migration, old, new, renamed = RENAMES[rename]
     tracker.start(tenant="repository")
