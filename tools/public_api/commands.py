@@ -54,7 +54,7 @@ CHANGES = (
     "resume billing",
 )
 # These commands run after the replays have finished and `archive` has replaced `search` in the configuration.
-AFTER_REPLAYS = (
+LAST = (
     "replay list --json",
     "replay show 1 --json",
     "backfill archive --from billing --since 1h --json",
@@ -71,9 +71,6 @@ AFTER_REPLAYS = (
     "capture snapshot public.sale --destination unknown",
     "capture compare sales --all --json",
     "capture snapshot sales --destination billing --json",
-)
-# These commands run after a replica has finished the snapshot of `sales`.
-LAST = (
     "capture list --json",
     "capture --json",
     "capture export",

@@ -86,9 +86,11 @@ async def _operate(outbox: Outbox) -> set[str]:
         outbox.configure("archive")
         await outbox.connection.execute(TABLES)
         await outbox.connection.execute(sale_capture("sales"))
-        found |= await commands.run(outbox, commands.AFTER_REPLAYS)
-        await outbox.wait_for(_RUNNING_SNAPSHOTS)
-        return found | await commands.run(outbox, commands.LAST) | await web.request(server.LAST)
+        for line in commands.LAST:
+            found |= await commands.run(outbox, [line])
+            # The replica runs a query capture's snapshot, and later commands list the time when it finished.
+            await outbox.wait_for(_RUNNING_SNAPSHOTS)
+        return found | await web.request(server.LAST)
 
 
 async def _deliver_events(outbox: Outbox) -> None:
