@@ -10,13 +10,14 @@ from tests.support.waiting import eventually
 INSERT = "INSERT INTO outbox.job (tenant, topic, entity_key, idempotency_key, payload) VALUES ('acme', %s, %s, %s, %s)"
 
 
+# `expect_navigation` would also return when the page's script replaces its history entry.
 async def click_link(page, name):
-    async with page.expect_navigation():
+    async with page.expect_event("load"):
         await page.get_by_role("link", name=name, exact=True).first.click()
 
 
 async def click_button(page, name):
-    async with page.expect_navigation():
+    async with page.expect_event("load"):
         await page.get_by_role("button", name=name, exact=True).click()
 
 
