@@ -52,7 +52,7 @@ async def test_edited_range_is_previewed_and_then_resent(chromium, history, conn
     async with range_form(chromium, history, scripts=scripts) as page:
         await page.get_by_label("From").fill("2020-01-01T00:00")
         await page.get_by_label("Until").fill("2020-03-01T00:00")
-        async with page.expect_navigation():
+        async with page.expect_event("load"):
             await (
                 page.keyboard.press("Enter")
                 if submit == "Enter"

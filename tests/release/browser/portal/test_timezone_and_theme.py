@@ -5,6 +5,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.async_api import expect
 
+from tests.release.browser.portal.customer import click_button
 from tests.support.endpoints.rows import job
 from tests.support.web.chromium import enter_portal, portal_window
 from tests.support.web.portal import event
@@ -15,8 +16,7 @@ BERLIN = {"timezone_id": "Europe/Berlin", "locale": "en-GB"}
 
 
 async def search(page):
-    async with page.expect_navigation():
-        await page.get_by_role("button", name="Search").click()
+    await click_button(page, "Search")
     query = parse_qs(urlsplit(page.url).query)
     return query["since"][0], query["until"][0]
 
