@@ -86,9 +86,9 @@ BEGIN
 END
 $$;
 
--- Returns three hashes: of the files that contain the query's rows, of everything else that determines its result, and
--- of the ignored tables, which the first two leave out. With a tenant, a column that nothing names counts only once it
--- is dropped, so that adding one sends customers nothing.
+-- Returns three hashes: of the files that contain the sources' rows, of the sources' columns and the query's views,
+-- functions and types, and of the other tables. With a tenant, a column that nothing names counts only once it is
+-- dropped, so that adding one sends customers nothing.
 --
 -- locks   none: reads the catalog only.
 CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
@@ -97,48 +97,35 @@ CREATE FUNCTION outbox.query_fingerprint(definition jsonb) RETURNS numeric[]
     SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
-    -- The ignored relations with their partitions and the tables of their views, unless those belong to a source.
-    ignored CONSTANT oid[] := ARRAY(
-        WITH RECURSIVE member (id, is_source) AS (
-            SELECT c.oid, t.is_source
-              FROM (SELECT s ->> 0, s ->> 1, false FROM jsonb_array_elements(nullif(definition -> 'ignored', 'null')) s
-                     UNION ALL
-                    SELECT s ->> 'schema', s ->> 'table', true
-                      FROM jsonb_array_elements(definition -> 'sources') s WHERE definition #> '{ignored,0}' IS NOT NULL
-                   ) AS t (schema, name, is_source)
-              JOIN pg_namespace n ON n.nspname = t.schema::name
-             CROSS JOIN LATERAL (
-                   SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = (t.name::name, n.oid) OFFSET 0) c
-             UNION
-            SELECT x.id, m.is_source
-              FROM member m
-             CROSS JOIN LATERAL (
-                   SELECT i.inhrelid FROM pg_inherits i WHERE i.inhparent = m.id
-                    UNION ALL
-                   SELECT d.refobjid
-                     FROM pg_rewrite r JOIN pg_depend d ON (d.classid, d.objid) = (r.tableoid, r.oid)
-                    WHERE NOT m.is_source AND r.ev_class = m.id AND r.ev_type = '1'
-                      AND d.refclassid = 'pg_class'::regclass
-                   OFFSET 0) AS x (id))
-        SELECT m.id FROM member m GROUP BY m.id HAVING NOT bool_or(m.is_source));
+    sources CONSTANT oid[] := ARRAY(
+        SELECT c.oid
+          FROM jsonb_array_elements(definition -> 'sources') s
+          JOIN pg_namespace n ON n.nspname = (s ->> 'schema')::name
+         CROSS JOIN LATERAL (
+               SELECT o.oid FROM pg_class o WHERE (o.relname, o.relnamespace) = ((s ->> 'table')::name, n.oid) OFFSET 0) c);
 BEGIN
     RETURN (
-        WITH used AS MATERIALIZED (
-            SELECT o.*, o.class = 'pg_class'::regclass AND o.id = ANY (ignored) AS is_ignored
-              FROM outbox.query_objects(definition) o)
-        SELECT ARRAY[sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_ignored AND f.is_file),
-                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_ignored AND NOT f.is_file),
-                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE u.is_ignored)]
+        WITH RECURSIVE watched (id) AS (
+            SELECT unnest(sources) UNION SELECT i.inhrelid FROM watched w JOIN pg_inherits i ON i.inhparent = w.id
+        ),
+        used AS MATERIALIZED (
+            SELECT o.*, c.relkind, c.relfilenode,
+                   (c.relkind <> 'v' AND o.id NOT IN (TABLE watched)) IS TRUE AS is_other,
+                   -- Partitions can be many, and have the columns of their parent.
+                   CASE WHEN o.class = 'pg_type'::regclass THEN (SELECT t.typrelid FROM pg_type t WHERE t.oid = o.id)
+                        WHEN NOT c.relispartition OR c.oid = ANY (sources) THEN c.oid END AS columns_of
+              FROM outbox.query_objects(definition) o
+              LEFT JOIN LATERAL (
+                   SELECT * FROM pg_class r WHERE o.class = 'pg_class'::regclass AND r.oid = o.id OFFSET 0) c ON true)
+        SELECT ARRAY[sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_other AND f.is_file),
+                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE NOT u.is_other AND NOT f.is_file),
+                     sum(hashtextextended(f.fact, u.id::bigint)) FILTER (WHERE u.is_other)]
           FROM used u
-          LEFT JOIN LATERAL (
-               SELECT * FROM pg_class o WHERE u.class = 'pg_class'::regclass AND o.oid = u.id OFFSET 0) c ON true
          CROSS JOIN LATERAL (
-               SELECT true, c.relfilenode::text WHERE c.relkind = 'r'
+               SELECT true, u.relfilenode::text WHERE u.relkind = 'r'
                 UNION ALL
-               -- A partition has the columns of its parent, which it depends on.
                SELECT false, concat_ws(' ', a.attnum, a.attname, a.atttypid, a.atttypmod, a.attcollation)
-                 FROM (SELECT * FROM pg_attribute o WHERE NOT c.relispartition AND o.attrelid = c.oid AND o.attnum > 0
-                       OFFSET 0) a
+                 FROM (SELECT * FROM pg_attribute o WHERE o.attrelid = u.columns_of AND o.attnum > 0 OFFSET 0) a
                 WHERE definition ->> 'tenant' IS NULL OR a.attisdropped
                    OR a.attname = ANY (ARRAY(SELECT unnest(o.names) FROM used o))
                 UNION ALL
@@ -220,8 +207,8 @@ BEGIN
                                AND e.value -> 'text' <> own.code -> e.key -> 'text');
     PERFORM outbox.request_comparison(own.name, 'prune')
       WHERE is_redefined AND NOT own.is_held AND outbox.is_comparing(own.name);
-    -- A table that has lost its triggers may be in the middle of a rebuild. Restoring them starts a comparison.
-    -- An ignored table may be in the middle of a reload too, and nothing would report the return of its rows.
+    -- A source that has lost its triggers may be in the middle of a rebuild. Restoring them starts a comparison.
+    -- Any other table may be in the middle of a reload too, and nothing would report the return of its rows.
     IF own.fingerprint IS NOT NULL AND own.fingerprint[1:2] <> fingerprint[1:2]
        AND NOT EXISTS (SELECT FROM outbox.query_triggers(own.name, own.definition) g
                         WHERE g.is_for_rows AND NOT g.is_present) THEN

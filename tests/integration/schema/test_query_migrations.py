@@ -147,13 +147,14 @@ def test_ignored_table_that_is_being_reloaded_keeps_its_documents(tracker: Track
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
 
-def test_ignored_partitioned_table_that_is_being_reloaded_keeps_its_documents(tracker: Tracker):
+@pytest.mark.parametrize("table", ["country", "any_country"])
+def test_ignored_partitioned_table_that_is_being_reloaded_keeps_its_documents(tracker: Tracker, table: str):
     tracker.owner.execute("""
         CREATE TABLE country (id int) PARTITION BY LIST (id);
+        CREATE TABLE no_country PARTITION OF country FOR VALUES IN (0);
         CREATE TABLE any_country PARTITION OF country DEFAULT; INSERT INTO country VALUES (1)""")
-    tracker.start(
-        query="SELECT i.id FROM issue i, country", sources=[source("issue", "id")], ignored=[["app", "country"]]
-    )
+    query = f"SELECT i.id FROM issue i, {table}"  # noqa: S608
+    tracker.start(query=query, sources=[source("issue", "id")], ignored=[["app", table]])
     tracker.owner.execute("TRUNCATE country")
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
@@ -172,6 +173,33 @@ def test_source_under_an_ignored_view_or_parent_follows_its_migrations(tracker: 
     tracker.owner.execute(cover.encode())
     tracker.start(query="SELECT id, title FROM issue", sources=[source("issue", "id")], ignored=[["app", "cover"]])
     tracker.owner.execute("ALTER TABLE issue ALTER title TYPE text USING CASE id WHEN 1 THEN 'x' ELSE title END")
+    assert tracker.sent() == ["updated 1"]
+
+
+@pytest.mark.parametrize("ignored", ["cover", "card"])
+def test_source_that_is_a_partition_follows_the_columns_of_its_ignored_parent(tracker: Tracker, ignored: str):
+    tracker.owner.execute("""CREATE TABLE card (id int PRIMARY KEY, color text) PARTITION BY RANGE (id);
+                             CREATE TABLE own_card PARTITION OF card DEFAULT; INSERT INTO card VALUES (1, 'red');
+                             CREATE VIEW cover AS SELECT id FROM card""")
+    query = "SELECT id, color FROM own_card"
+    tracker.start(query=query, sources=[source("own_card", "id")], ignored=[["app", ignored]])
+    tracker.owner.execute("ALTER TABLE card DROP color, ADD color text DEFAULT 'blue'")
+    assert tracker.sent() == ["updated 1"]
+
+
+@pytest.mark.parametrize(
+    ("creation", "migration"),
+    [
+        ("CREATE TYPE size AS (width int)", "ALTER TYPE size ADD ATTRIBUTE height int"),
+        ("CREATE TABLE size (width int)", "ALTER TABLE size ADD height int"),
+    ],
+)
+def test_source_follows_a_row_type_that_an_ignored_view_also_uses(tracker: Tracker, creation: str, migration: str):
+    tracker.owner.execute(creation.encode())
+    tracker.owner.execute("""ALTER TABLE issue ADD size size; UPDATE issue SET size = ROW(1) WHERE id = 1;
+                             CREATE VIEW cover AS SELECT (size).width FROM issue""")
+    tracker.start(query="SELECT id, size FROM issue", sources=[source("issue", "id")], ignored=[["app", "cover"]])
+    tracker.owner.execute(migration.encode())
     assert tracker.sent() == ["updated 1"]
 
 
