@@ -833,6 +833,7 @@ DECLARE
     earlier jsonb;
     definition jsonb;
     omitted text;
+    is_new boolean;
     subscribers text[];
     always text[];
     statement text;
@@ -920,32 +921,42 @@ BEGIN
     -- A table that has lost its triggers still has its recorded options.
     earlier := (SELECT to_jsonb(r) FROM outbox.capture_records() r WHERE r.tbl = capture.tbl AND r.state <> 'removed');
     subscribers := outbox.capture_subscribers(earlier ->> 'topic', earlier ->> 'tenant' IS NOT NULL);
+    definition := jsonb_build_object('topic', topic, 'source', source, 'key', key, 'columns', columns, 'changed', changed,
+                                     'tenant', tenant, 'shape', shape, 'as_text', as_text,
+                                     'partition', relation.relispartition);
+    PERFORM outbox.record_capture(tbl::oid, definition);
+
     -- A call that sets one option resets the others, which would send excluded columns or stop the endpoints' events.
     -- The shape `key` excludes columns too.
     omitted := CASE WHEN columns IS NULL AND earlier ->> 'columns' IS NOT NULL THEN 'columns'
                     WHEN columns IS NULL AND earlier ->> 'shape' = 'key' AND shape <> 'key' THEN 'shape'
                     WHEN tenant IS NULL AND earlier ->> 'tenant' IS NOT NULL THEN 'tenant' END;
-    -- An empty table was not rebuilt but created anew, as when an application replays its migrations from the first.
-    IF omitted IS NOT NULL AND earlier ->> 'state' = 'lost' THEN
-        EXECUTE format('SELECT $1 FROM %s LIMIT 1', tbl) INTO omitted USING omitted;
-    END IF;
     IF omitted IS NOT NULL AND subscribers || outbox.capture_subscribers(topic, false) <> '{}' THEN
-        RAISE EXCEPTION 'the capture of % has subscribers, and this call would remove its option % (currently %)',
-                        tbl, omitted, earlier -> omitted
-            USING ERRCODE = 'invalid_parameter_value',
-                  HINT = format('Repeat the options that `relay capture` shows. To remove one on purpose, '
-                                'run SELECT outbox.stop_capture(%L) and then outbox.capture in one transaction.', tbl);
-    ELSIF (earlier ->> 'topic', earlier ->> 'shape') <> (topic, shape) AND subscribers <> '{}' THEN
+        -- An application that replays its migrations from the first repeats its older calls. The table is then empty,
+        -- and an earlier transaction dropped the former table, which outbox.record_capture has just recorded as a gap.
+        IF earlier ->> 'state' = 'lost' AND EXISTS (SELECT
+                                                      FROM outbox.capture_records() r
+                                                     WHERE r.tbl = capture.tbl AND r.missed_at = statement_timestamp()) THEN
+            EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s)', tbl) INTO is_new;
+        END IF;
+        IF is_new IS NOT TRUE THEN
+            RAISE EXCEPTION 'the capture of % has subscribers, and this call would remove its option % (currently %)',
+                            tbl, omitted, earlier -> omitted
+                USING ERRCODE = 'invalid_parameter_value',
+                      HINT = format('Repeat the options that `relay capture` shows. To remove one on purpose, '
+                                    'run SELECT outbox.stop_capture(%L) and then outbox.capture in one transaction.', tbl);
+        END IF;
+        RAISE WARNING 'the capture of % has subscribers, and this call removes its option % (previously %): '
+                      'unless you are replaying migrations, capture the table again with all of its options',
+                      tbl, omitted, earlier -> omitted
+            USING ERRCODE = '01R01';
+    END IF;
+    IF (earlier ->> 'topic', earlier ->> 'shape') <> (topic, shape) AND subscribers <> '{}' THEN
         RAISE WARNING '% has one capture, so % will no longer get its events with the topic "%" and the shape %: '
                       'to add a subscriber instead, capture it as before, and subscribe to that topic',
                       tbl, array_to_string(subscribers, ', '), earlier ->> 'topic', earlier ->> 'shape'
             USING ERRCODE = '01R01';
     END IF;
-
-    definition := jsonb_build_object('topic', topic, 'source', source, 'key', key, 'columns', columns, 'changed', changed,
-                                     'tenant', tenant, 'shape', shape, 'as_text', as_text,
-                                     'partition', relation.relispartition);
-    PERFORM outbox.record_capture(tbl::oid, definition);
 
     -- CREATE OR REPLACE TRIGGER resets the mode, also on each partition.
     always := ARRAY(SELECT format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER %I', t.tgrelid::regclass, t.tgname)

@@ -138,6 +138,26 @@ def test_rebuilt_table_rejects_a_capture_that_omits_its_columns(new_shop: Shop) 
     assert recorded(new_shop, "columns") == {"orders": None}
 
 
+@pytest.mark.parametrize(("options", "omitted"), [("", "columns"), (", columns => '{id}'", "tenant")])
+def test_migration_that_rebuilds_an_empty_table_cannot_omit_an_option(
+    new_shop: Shop, options: str, omitted: str
+) -> None:
+    new_shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}')")
+    run(new_shop, "SELECT outbox.capture('orders', columns => '{id}', tenant => 'account')")
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match=f"would remove its option {omitted}"):
+        run(new_shop, f"{REBUILD} SELECT outbox.capture('orders'{options})")
+
+
+def test_omitting_an_option_of_a_recreated_empty_table_warns(new_shop: Shop) -> None:
+    new_shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}')")
+    run(new_shop, CAPTURE, REBUILD)
+    warnings: list[str] = []
+    new_shop.owner.add_notice_handler(lambda notice: warnings.append(str(notice.message_primary)))
+    run(new_shop, "SELECT outbox.capture('orders')")
+    [warning] = warnings
+    assert 'removes its option columns (previously ["id", "status"])' in warning
+
+
 def test_migrations_that_narrow_a_capture_can_be_replayed(new_shop: Shop) -> None:
     new_shop.admin.execute("INSERT INTO outbox.destination (name, topics) VALUES ('search', '{orders.*}')")
     migrations = "CREATE TABLE orders (id int PRIMARY KEY, status text, secret text)", "SELECT outbox.capture('orders')"

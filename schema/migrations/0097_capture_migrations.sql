@@ -1,0 +1,8 @@
+-- Lets only the migrations of sources start a query capture's comparison, and keeps a rebuilt table's capture options.
+--
+-- why:            reloading the parent of an ignored partition deleted documents, an ignored view could hide a source's
+--                 migration, and rebuilding an empty table could send its excluded columns
+-- locks:          SHARE ROW EXCLUSIVE on outbox.job, briefly
+-- old replicas:   may run
+-- transaction:    one
+-- functions:      3992a9f683e1

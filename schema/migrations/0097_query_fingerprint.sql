@@ -1,8 +1,0 @@
--- Lets only the migrations of sources, and not those of other tables, start a query capture's comparison.
---
--- why:            reloading the parent of an ignored partition deleted documents, and an ignored view could hide a
---                 source's migration
--- locks:          none
--- old replicas:   may run
--- transaction:    one
--- functions:      552165ea7508
