@@ -18,7 +18,6 @@ class SourceRead(NamedTuple):
 
     table: TableName
     terms: Mapping[str, Term]
-    unique_columns: Sequence[str]
 
 
 class LinkChecker:
@@ -55,7 +54,7 @@ class LinkChecker:
         """Warns about a source that the query reads in more ways than its links describe."""
         for table, links in self._sources.items():
             reads = self._find_reads(table)
-            if len(reads) > len(links) and not all(self._is_linked(it) or self._repeats_linked(it) for it in reads):
+            if len(reads) > len(links) and not all(map(self._is_linked, reads)):
                 cause = f"the query reads {table} more often than it has links, so some of its changes may be missed"
                 yield Advice(cause, "list a link for each way in which its rows belong to a document")
 
@@ -79,14 +78,6 @@ class LinkChecker:
 
     def _is_linked(self, read: SourceRead) -> bool:
         return any(self._follows(read, link) for link in self._sources[read.table])
-
-    def _repeats_linked(self, read: SourceRead) -> bool:
-        """Whether a read only looks up rows that a linked read has found, as in `c.id = (SELECT max(id) ...)`."""
-        return any(
-            other.terms.get(name) in self._tree.find_value_sources(read.terms[name])
-            for other in filter(self._is_linked, self._find_reads(read.table))
-            for name in read.unique_columns
-        )
 
     def _follows(self, read: SourceRead, link: Link) -> bool:
         """Whether the query visibly joins an occurrence of a source in the way that a link describes."""

@@ -19,8 +19,6 @@ _FUNCTION_FIELDS = (":funcid", ":opfuncid", ":aggfnoid", ":winfnoid", ":tsmhandl
 _LAST_CLOCK_OP = 8
 # The values of CoercionForm for an explicit and an implicit cast.
 _CAST_FORMATS = ("1", "2")
-# The value of SubLinkType for a scalar subquery.
-_SCALAR_SUBLINK = "4"
 #: The number under which `Term` refers to the columns of the query's result.
 RESULT = 0
 
@@ -42,25 +40,15 @@ class QueryTree:
     """The analysis of the view `view`. `views` and `bodies` have the trees of the views and functions to look into.
 
     `equalities` are the OIDs of the `=` operators. A condition such as `<>` filters rows, but is not a join.
-    `extremes` are the OIDs of the aggregates min and max.
     """
 
     def __init__(
-        self,
-        view: int,
-        tree: str,
-        views: Mapping[int, str],
-        bodies: Mapping[int, str],
-        equalities: Collection[int],
-        *,
-        extremes: Collection[int],
+        self, view: int, tree: str, views: Mapping[int, str], bodies: Mapping[int, str], equalities: Collection[int]
     ) -> None:
-        self._equalities, self._extremes = equalities, extremes
+        self._equalities = equalities
         self._views, self._bodies, self._numbers = views, bodies, itertools.count(RESULT + 1)
         self._equal: dict[Term, set[Term]] = {}
         self._copied_from: dict[Term, Term | None] = {}
-        # Separate from `_equal`, because these are not joins that a link could describe.
-        self._picked_from = defaultdict[Term | None, set[Term | None]](set)
         self._partitions = defaultdict[int, list[set[Term | None]]](list)
         self.reads: list[Read] = []
         self.functions: set[int] = set()
@@ -76,14 +64,6 @@ class QueryTree:
     def equal_to(self, term: Term) -> set[Term]:
         """Returns the columns that the query joins with a column, or copies it to or from."""
         return self._equal.get(term, {term})
-
-    def find_value_sources(self, term: Term) -> set[Term]:
-        """Returns the columns that a column takes its value from, through joins, scalar subqueries, min and max."""
-        found, pending = set[Term](), {term}
-        while pending:
-            found |= self.equal_to(pending.pop())
-            pending |= {source for each in found for source in self._picked_from[each] if source} - found
-        return found
 
     def mixes_values(self, column: Term) -> bool:
         """Whether a window or DISTINCT ON combines rows with different values of a column, on its way to the result."""
@@ -124,17 +104,13 @@ class QueryTree:
             self._walk_expression(entry, scopes)
 
     def _walk_expression(self, root: object, scopes: Sequence[_Scope]) -> None:
-        subquery_numbers = defaultdict[int, int](lambda: next(self._numbers))
         for node in _nodes(root):
             if node["type"] == "QUERY":
-                self._walk_query(node, subquery_numbers[id(node)], scopes)
+                self._walk_query(node, next(self._numbers), scopes)
             elif node["type"] == "SQLVALUEFUNCTION":
                 self.reads_clock |= int(node[":op"]) <= _LAST_CLOCK_OP
             elif node["type"] == "OPEXPR" and int(node[":opno"]) in self._equalities:
                 self._join(*(_term(each, scopes) for each in node[":args"]))
-                for column, other in itertools.permutations(map(_strip_casts, node[":args"]), 2):
-                    if other.get(":subLinkType") == _SCALAR_SUBLINK:
-                        self._picked_from[_term(column, scopes)].add((subquery_numbers[id(other[":subselect"])], 1))
             for function in {int(node[field]) for field in _FUNCTION_FIELDS if field in node} - self.functions:
                 self.functions.add(function)
                 if function in self._bodies:
@@ -144,10 +120,6 @@ class QueryTree:
         for position, expression in enumerate(expressions, 1):
             if expression and _strip_casts(expression)["type"] in ("OPEXPR", "FUNCEXPR"):
                 self.computed.add((number, position))
-            elif expression and int(expression.get(":aggfnoid", 0)) in self._extremes:
-                self._picked_from[number, position].update(
-                    _term(it[":expr"], scopes) for it in expression[":args"] or ()
-                )
             self._copied_from[number, position] = term = _term(expression, scopes)
             self._join((number, position), term)
 

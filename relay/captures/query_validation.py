@@ -25,7 +25,7 @@ class Relation:
     """A table, view or similar object. `kind` is its pg_class.relkind, and `tree` a view's parse tree.
 
     `ancestors` are the schema and name of each table that it is a partition of or inherits from, and `children` are
-    the reverse. `positions` maps its columns to their numbers, and `unique_positions` lists the unique columns.
+    the reverse. `positions` maps its columns to their numbers.
     """
 
     id: int
@@ -36,7 +36,6 @@ class Relation:
     ancestors: Sequence[Sequence[str]]
     children: Sequence[int]
     positions: Mapping[str, int]
-    unique_positions: Sequence[int]
 
     @property
     def table(self) -> TableName:
@@ -102,8 +101,7 @@ class _Checker:
             if each.kind == "v" and each.tree and each.table not in declared.ignored
         }
         bodies = {each.id: each.tree for each in parsed.functions.values() if each.tree}
-        extremes = {each.id for each in parsed.functions.values() if each.name.startswith(("min(", "max("))}
-        self._tree = QueryTree(parsed.view, parsed.tree, views, bodies, parsed.equalities, extremes=extremes)
+        self._tree = QueryTree(parsed.view, parsed.tree, views, bodies, parsed.equalities)
         self._functions = [parsed.functions[each] for each in sorted(self._tree.functions) if each]
         self._names = [name for name, _ in parsed.columns]
         key = self._names.index(declared.key) + 1 if declared.key in self._names else 0
@@ -188,9 +186,7 @@ class _Checker:
         for read in self._tree.reads:
             relation = self._relations[read.relation]
             if source := self._find_source(relation):
-                terms = {name: (read.number, at) for name, at in relation.positions.items()}
-                unique = [name for name, at in relation.positions.items() if at in relation.unique_positions]
-                yield SourceRead(source, terms, unique)
+                yield SourceRead(source, {name: (read.number, at) for name, at in relation.positions.items()})
 
     def _find_source(self, relation: Relation) -> TableName | None:
         return next((each for each in relation.lineage if each in self._declared.sources), None)

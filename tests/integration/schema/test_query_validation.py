@@ -38,7 +38,6 @@ ISSUE = {"app.issue": "id"}
 COMMENTS = ISSUE | {"app.comment": "issue_id"}
 REPOSITORY = ISSUE | {"app.repository": {"id": "app.issue.repo_id"}}
 PARENT = "SELECT i.id, p.title FROM issue i LEFT JOIN issue p ON p.id = i.repo_id"
-WITH_COMMENT = "SELECT i.id, c.body FROM issue i LEFT JOIN comment c ON "
 
 
 @pytest.fixture(scope="module")
@@ -77,10 +76,6 @@ CORRECT = [
     ("""SELECT id, (SELECT count(*) FROM comment WHERE issue_id = i.id),
                (SELECT body FROM comment WHERE issue_id = i.id ORDER BY id LIMIT 1) FROM issue i""", COMMENTS),
     (PARENT, {"app.issue": ["id", {"id": "app.issue.repo_id"}]}),
-    (WITH_COMMENT + "c.id = (SELECT max(id) FROM comment WHERE issue_id = i.id)", COMMENTS),  # noqa: S608
-    (WITH_COMMENT + "(SELECT id FROM comment WHERE issue_id = i.id ORDER BY body LIMIT 1) = c.id", COMMENTS),  # noqa: S608
-    ("""SELECT i.id, c.body FROM issue i JOIN (SELECT issue_id, min(id) FROM comment GROUP BY 1) m ON m.issue_id = i.id
-          JOIN comment c ON c.id = m.min""", COMMENTS),
     ("SELECT id FROM nested", REPOSITORY),
     ("""SELECT DISTINCT ON (c.issue_id) i.id, count(*) OVER (PARTITION BY c.body, i.id)
           FROM issue i JOIN comment c ON c.issue_id = i.id""", COMMENTS),
@@ -142,10 +137,9 @@ MISTAKES = [
     (PARENT, ISSUE, "warning: the query reads app.issue more often than it has links"),
     ("SELECT i.id, b.name FROM issue i JOIN repository a ON a.id = i.repo_id JOIN repository b ON b.id = i.views",
      REPOSITORY, "warning: the query reads app.repository more often than it has links"),
-    *((WITH_COMMENT + condition, COMMENTS, "warning: the query reads app.comment more often") for condition in (
-        "c.id = (SELECT max(id) FROM comment)",
-        "c.id = (SELECT count(id) FROM comment WHERE issue_id = i.id)",
-        "c.body = (SELECT max(body) FROM comment WHERE issue_id = i.id)")),
+    ("""SELECT i.id, c.body, c.id = (SELECT max(id) FROM comment WHERE issue_id = i.id) AS is_latest
+          FROM issue i JOIN comment c ON c.id = i.views""",
+     COMMENTS, "warning: the query reads app.comment more often than it has links"),
 ]  # fmt: skip
 
 

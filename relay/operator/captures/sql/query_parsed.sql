@@ -32,11 +32,7 @@ SELECT p.result::text AS parsed,
                        ARRAY(SELECT i.inhrelid::bigint FROM pg_inherits i WHERE i.inhparent = c.oid) AS children,
                        (SELECT coalesce(json_object_agg(a.attname, a.attnum), '{}')
                           FROM pg_attribute a
-                         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) AS positions,
-                       ARRAY(SELECT x.indkey[0]
-                               FROM pg_index x
-                              WHERE x.indrelid = c.oid AND x.indisunique AND x.indisvalid AND x.indnkeyatts = 1
-                                AND x.indpred IS NULL) AS unique_positions
+                         WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped) AS positions
                   FROM used u
                   JOIN pg_class c ON c.oid = u.id AND u.is_relation
                   JOIN pg_namespace n ON n.oid = c.relnamespace) r) AS relations,
