@@ -80,7 +80,10 @@ BEGIN
         SELECT * FROM used
          UNION
         SELECT u.class, i.inhrelid, NULL
-          FROM with_children u JOIN pg_inherits i ON u.class = 'pg_class'::regclass AND i.inhparent = u.id
+          FROM with_children u
+         -- A plain join can compare every pair of partitions.
+         CROSS JOIN LATERAL (
+               SELECT * FROM pg_inherits o WHERE u.class = 'pg_class'::regclass AND o.inhparent = u.id OFFSET 0) i
     )
     SELECT * FROM with_children;
 END

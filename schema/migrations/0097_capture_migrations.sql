@@ -5,4 +5,4 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      3992a9f683e1
+-- functions:      c3ab396a18ac
