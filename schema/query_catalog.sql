@@ -109,14 +109,23 @@ DECLARE
 BEGIN
     RETURN (
         WITH RECURSIVE watched (id) AS (
-            SELECT unnest(sources) UNION SELECT i.inhrelid FROM watched w JOIN pg_inherits i ON i.inhparent = w.id
+            SELECT unnest(sources)
+             UNION
+            SELECT i.inhrelid
+              FROM watched w CROSS JOIN LATERAL (SELECT * FROM pg_inherits o WHERE o.inhparent = w.id OFFSET 0) i
         ),
         used AS MATERIALIZED (
             SELECT o.*, c.relkind, c.relfilenode,
-                   (c.relkind <> 'v' AND o.id NOT IN (TABLE watched)) IS TRUE AS is_other,
+                   (c.relkind NOT IN ('v', 'c') AND o.id NOT IN (TABLE watched)) IS TRUE AS is_other,
                    -- Partitions can be many, and have the columns of their parent.
-                   CASE WHEN o.class = 'pg_type'::regclass THEN (SELECT t.typrelid FROM pg_type t WHERE t.oid = o.id)
-                        WHEN NOT c.relispartition OR c.oid = ANY (sources) THEN c.oid END AS columns_of
+                   CASE WHEN NOT c.relispartition OR c.oid = ANY (sources) THEN c.oid
+                        -- A source can store values of another table's row type.
+                        WHEN o.class = 'pg_type'::regclass
+                        THEN (SELECT t.typrelid
+                                FROM pg_type t
+                               WHERE t.oid = o.id AND t.typtype = 'c'
+                                 AND t.oid IN (SELECT s.id FROM outbox.query_objects(definition - 'query' - 'ignored') s)
+                             ) END AS columns_of
               FROM outbox.query_objects(definition) o
               LEFT JOIN LATERAL (
                    SELECT * FROM pg_class r WHERE o.class = 'pg_class'::regclass AND r.oid = o.id OFFSET 0) c ON true)

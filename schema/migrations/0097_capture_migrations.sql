@@ -5,4 +5,4 @@
 -- locks:          SHARE ROW EXCLUSIVE on outbox.job, briefly
 -- old replicas:   may run
 -- transaction:    one
--- functions:      c3ab396a18ac
+-- functions:      e2fbbc358576

@@ -166,6 +166,16 @@ def test_ignored_view_whose_table_is_being_reloaded_keeps_its_documents(tracker:
     assert (tracker.sent(), is_migrated(tracker)) == ([], False)
 
 
+def test_ignored_table_that_a_function_returns_keeps_its_documents_during_a_migration(tracker: Tracker):
+    tracker.owner.execute("""
+        CREATE TABLE country AS SELECT 1 AS id;
+        CREATE FUNCTION countries() RETURNS SETOF country STABLE LANGUAGE sql AS 'TABLE country'""")
+    query = "SELECT i.id FROM issue i, countries()"
+    tracker.start(query=query, sources=[source("issue", "id")], ignored=[["app", "country"]])
+    tracker.owner.execute("TRUNCATE country; ALTER TABLE country ADD name text")
+    assert (tracker.sent(), is_migrated(tracker)) == ([], False)
+
+
 @pytest.mark.parametrize(
     "cover", ["CREATE VIEW cover AS SELECT FROM issue", "CREATE TABLE cover (); ALTER TABLE issue INHERIT cover"]
 )
