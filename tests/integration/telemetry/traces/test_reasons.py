@@ -68,6 +68,8 @@ async def test_span_of_a_failed_early_retry_has_the_delay_until_the_next_regular
     await mode.installation.succeed("resume", "--now", "shop")
 
     first, early = await exported(collector, 2)
+    # A span ends before its job is settled.
+    await until(connection, "SELECT run_at > now() FROM outbox.job")
     [(due_in_s,)] = await (await connection.execute(DUE_IN_S)).fetchall()
     assert (early["outbox.attempt_kind"], early["outbox.priority"]) == ("early", 3)
     assert [span["outbox.retry_in_s"] for span in (first, early)] == pytest.approx([due_in_s] * 2, rel=0.01)
