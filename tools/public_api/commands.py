@@ -90,10 +90,20 @@ _FILES = {
 }
 
 
+async def wait_until_repeatable(outbox: Outbox, line: str) -> None:
+    """Waits until a command's exit code no longer depends on how quickly the earlier commands ran."""
+    # A backfill in a new outbox reserves ids that are about 11 s ahead of the clock.
+    if line.startswith("advance-ids"):
+        await outbox.wait_for(
+            "SELECT last_value FROM outbox.job_id_seq WHERE last_value > extract(epoch FROM clock_timestamp()) * 1e6"
+        )
+
+
 async def run(outbox: Outbox, lines: Iterable[str]) -> set[str]:
     """Runs commands in sequence, and returns baseline entries for their exit codes and JSON keys."""
     found = set()
     for line in lines:
+        await wait_until_repeatable(outbox, line)
         code, output, _ = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
         found.add(f"exit relay {line}: {code}")
         if "--json" in line:

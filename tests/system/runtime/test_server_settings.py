@@ -65,6 +65,7 @@ async def run_as_recorded(outbox, lines):
     """Runs the commands, and asserts that each has the exit code recorded for a server with default settings."""
     recorded = text("tests/release/upgrade/surfaces.txt").splitlines()
     for line in lines:
+        await commands.wait_until_repeatable(outbox, line)
         code, output, error = await outbox.relay(*line.format_map(outbox.jobs.get("billing", {})).split())
         known = [each for each in recorded if each.startswith(f"exit relay {line}: ")]
         assert f"exit relay {line}: {code}" in (known or [f"exit relay {line}: 0"]), output + error
